@@ -414,8 +414,10 @@ func (w *Waiter) objects(fleets []hub.Locator) (httpapi.Arrival, []hub.Locator, 
 		case len(recorded[i]) > 0:
 		case len(found) > 0:
 			return stillWaiting("%s is not recorded as the file has it", found[0].key), fleets, nil
-		case want.fields == nil || !kinds.All.Of(want.key).OnDemand:
+		case want.fields == nil:
 			return stillWaiting("%v", httpapi.NoObject(want.name)), fleets, nil
+		case !kinds.All.Of(want.key).OnDemand:
+			return stillWaiting("%s is not recorded yet; was it applied?", want.name), fleets, nil
 		}
 	}
 	a := arrived

@@ -225,6 +225,9 @@ func (j *judge) countRequests() {
 // portCounter matches the counters of connections and datagrams: the protocol, Envoy's port, and the server name, if any.
 var portCounter = regexp.MustCompile(`^_(tcp|udp)/[^/]*-(\d+)(/.*)?$`)
 
+// RouteKind is the kind in the key by which a message says whose route it names. No object has it.
+const RouteKind = "Route"
+
 // routeName names a route in a message, for those who may see its namespace.
 func routeName(counter string) message.Text {
 	cluster, namespace, _ := effect.SplitCounter(counter)
@@ -234,5 +237,5 @@ func routeName(counter string) message.Text {
 	if cluster == "" {
 		return message.Plain(counter)
 	}
-	return message.Value(message.Plain(counter), ledger.ObjectKey{Cluster: ledger.ClusterName(cluster), Kind: "Route", Namespace: namespace, Name: "*"})
+	return message.Value(message.Plain(counter), ledger.ObjectKey{Cluster: ledger.ClusterName(cluster), Kind: RouteKind, Namespace: namespace, Name: "*"})
 }

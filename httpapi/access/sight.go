@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/query"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/message"
@@ -67,6 +68,10 @@ func SightOf(ctx context.Context) Sight {
 
 // Sees reports whether an object may be seen.
 func (v Sight) Sees(k ledger.ObjectKey) bool {
+	// A gate names a route after the cluster of its newest copy, and is shown only to those whose change it judged.
+	if k.Kind == traffic.RouteKind && slices.ContainsFunc(v.scopes, func(s decision.Scope) bool { return s.Namespace == k.Namespace }) {
+		return true
+	}
 	return !v.Limited || len(v.scopes) > 0 && decision.Within(v.scopes).Has(k)
 }
 
@@ -75,20 +80,17 @@ func (v Sight) Hides(k ledger.ObjectKey) bool { return !v.Sees(k) }
 
 // includesOtherTeam reports whether objects include another team's, in which case a decision's reason may reveal something
 // about them. A namespace in which the caller sees one of the objects counts as the caller's in all clusters.
-func (v Sight) includesOtherTeam(objects []ledger.ObjectKey) bool {
-	if !v.Limited {
-		return false
-	}
+func includesOtherTeam(objects []ledger.ObjectKey, sees func(ledger.ObjectKey) bool) bool {
 	own := map[string]bool{}
 	for _, k := range objects {
-		own[k.Namespace] = own[k.Namespace] || v.Sees(k)
+		own[k.Namespace] = own[k.Namespace] || sees(k)
 	}
 	return slices.Contains(slices.Collect(maps.Values(own)), false)
 }
 
 // sharesEvent reports whether an event is about an object of another team. x may be nil if the sight is not limited.
 func (v Sight) sharesEvent(x *history.Index, pos ledger.Position, e ledger.Event) bool {
-	return v.Limited && v.includesOtherTeam(x.About(pos, e))
+	return v.Limited && includesOtherTeam(x.About(pos, e), v.Sees)
 }
 
 // Event describes an event for the API, as query.Event does. It withholds the reason of a decision that is also about
@@ -134,13 +136,13 @@ func (v Sight) narrowFleet(view install.View) install.View {
 	f.Holds, f.Rollouts = nil, nil
 	concerns := v.withCopies(view.Objects)
 	for _, h := range view.Fleet.Holds {
-		if narrowed, seen := v.narrowHold(h); seen || slices.ContainsFunc(objectsOfHold(h), concerns) {
+		if narrowed, seen := v.narrowHold(h, concerns); seen || slices.ContainsFunc(objectsOfHold(h), concerns) {
 			f.Holds = append(f.Holds, narrowed)
 		}
 	}
 	tenants := map[string]bool{}
 	for _, r := range view.Fleet.Rollouts {
-		if narrowed, seen := v.narrowRollout(r); seen || slices.ContainsFunc(query.RolloutKeys(r), concerns) {
+		if narrowed, seen := v.narrowRollout(r, concerns); seen || slices.ContainsFunc(query.RolloutKeys(r), concerns) {
 			f.Rollouts, tenants[r.Tenant] = append(f.Rollouts, narrowed), true
 		}
 	}
@@ -177,8 +179,8 @@ func narrowEdge(e federation.SeenEdge) federation.SeenEdge {
 	return e
 }
 
-// narrowHold returns a hold with only the objects that may be seen, and whether it concerns the caller at all.
-func (v Sight) narrowHold(h *federation.ActiveHold) (*federation.ActiveHold, bool) {
+// narrowHold returns a hold with only the objects that may be seen, and whether there are any. concerns is from withCopies.
+func (v Sight) narrowHold(h *federation.ActiveHold, concerns func(ledger.ObjectKey) bool) (*federation.ActiveHold, bool) {
 	out := *h
 	if h.Declared != nil && v.Hides(h.Declared.Object) {
 		out.Declared = nil
@@ -186,7 +188,7 @@ func (v Sight) narrowHold(h *federation.ActiveHold) (*federation.ActiveHold, boo
 	if h.Kind != decision.ObjectHold {
 		return &out, v.Overlaps(h.Scope) // the scope of a pin is everything
 	}
-	if v.includesOtherTeam(objectsOfHold(h)) {
+	if includesOtherTeam(objectsOfHold(h), concerns) {
 		out.Reason = message.Withheld
 	}
 	out.Objects = slices.DeleteFunc(slices.Clone(h.Objects), func(o decision.HeldObject) bool { return v.Hides(o.Object) })
@@ -208,8 +210,8 @@ func objectsOfHold(h *federation.ActiveHold) []ledger.ObjectKey {
 }
 
 // narrowRollout returns a rollout with only the changes that may be seen, and whether there are any.
-func (v Sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
-	if r.Reason != "" && v.includesOtherTeam(query.RolloutKeys(r)) {
+func (v Sight) narrowRollout(r federation.Rollout, concerns func(ledger.ObjectKey) bool) (federation.Rollout, bool) {
+	if r.Reason != "" && includesOtherTeam(query.RolloutKeys(r), concerns) {
 		r.Reason = message.Withheld
 	}
 	r.Waves = slices.Clone(r.Waves)

@@ -57,7 +57,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, c httpapi.Caller) {
 		return
 	}
 	ctx := access.WithCaller(withMessageForm(r), c)
-	if slices.Contains(servedPaths, r.URL.Path) {
+	if showsServed(r) {
 		ctx = a.server.acrossFleets(ctx)
 	}
 	ctx = access.WithHosts(ctx, a.server.Index)

@@ -73,6 +73,11 @@ func (s *server) registerHolds(api huma.API) {
 				return nil, s.ledgerProblem(ctx, err)
 			}
 		}
+		for i, o := range out.Body.Objects {
+			if inOtherCluster(ctx, o.Object) {
+				out.Body.Objects[i].Fields, out.Body.Objects[i].Refused = nil, ""
+			}
+		}
 		return &out, err
 	})
 }

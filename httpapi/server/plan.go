@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/decision"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
@@ -22,6 +23,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/analyse/plan"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/message"
 )
 
 // The bounds on a request for a plan.
@@ -59,7 +61,7 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 	out := httpapi.FilePlan{Against: "live"}
 	var clusters []ledger.ClusterName
 	var newest install.Reports // where that is planned against
-	var held map[ledger.ObjectKey]*projector.Object
+	var holds *federation.HeldVersions
 	fleet, err := s.fleetOf(ctx, p.Fleet, p.Cluster)
 	if err != nil {
 		return nil, err
@@ -73,15 +75,15 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		}
 		p.Cluster = cmp.Or(p.Cluster, string(clusterOfShared(in, clusters, p.Objects)))
 		if p.Against == 0 {
-			newest, held = in.Compiler, in.HeldVersions.Objects()
+			newest, holds = in.Compiler, in.HeldVersions
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
 	if newest != nil {
-		base = planBase(newest)  // it may wait for a compile, which does not hold up the hub
-		base.Overlay.Held = held // the last compile may have been that of a ring, which lacks some changes
+		base = planBase(newest)             // it may wait for a compile, which does not hold up the hub
+		base.Overlay.Held = holds.Objects() // the last compile may have been that of a ring, which lacks some changes
 	}
 	cluster, err := clusterOf(p.Cluster, clusters)
 	if err != nil {
@@ -111,7 +113,11 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		}
 		keys, raws = append(keys, k), append(raws, o.Object)
 	}
-	out.Plan, err = plan.MakeForInstall(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune, Metered: access.SightOf(ctx).Limited})
+	change := plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune, Metered: access.SightOf(ctx).Limited}
+	if holds != nil {
+		change.Unhold, out.Notes = endedHolds(holds, change.Put)
+	}
+	out.Plan, err = plan.MakeForInstall(base, change)
 	if errors.Is(err, plan.ErrTooLarge) {
 		return nil, huma.Error422UnprocessableEntity(err.Error())
 	}
@@ -130,7 +136,7 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 	out.Objects = []plan.Effect{}
 	for _, o := range effects {
 		o.Findings, o.Fixed = slices.DeleteFunc(o.Findings, probes), slices.DeleteFunc(o.Fixed, probes)
-		if k, err := ledger.ParseObjectKey(o.Key); err == nil && access.SightOf(ctx).Hides(k) {
+		if inOtherCluster(ctx, o.Key) {
 			o = plan.Effect{Key: o.Key, Parts: o.Parts, More: o.More} // the rest is about its manifest
 			if len(o.Parts) == 0 {
 				continue
@@ -139,6 +145,22 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		out.Objects = append(out.Objects, o)
 	}
 	return &body[httpapi.FilePlan]{out}, nil
+}
+
+// endedHolds returns the objects whose holds would end with some new versions, and a note for each that a rollback holds.
+func endedHolds(holds *federation.HeldVersions, versions []*projector.Object) (ended []ledger.ObjectKey, notes []message.Text) {
+	for _, o := range versions {
+		held, ok := holds.Held(o.Key)
+		if !ok || held.Kind != decision.ObjectHold {
+			continue
+		}
+		if by, err := holds.Condemns(o.Key, o); by != "" || err != nil {
+			notes = append(notes, message.Sprintf("%s still has the bad change, so it stays held; see ‹chancery hold show %s›", o.Key, cmp.Or(by, held.By)))
+			continue
+		}
+		ended, notes = append(ended, o.Key), append(notes, message.Sprintf("hold %s ends for %s once this version has passed the gates", held.By, o.Key))
+	}
+	return ended, notes
 }
 
 // planBase returns a compiler's inputs as the base for planning a change. It makes each accepted object its own last good

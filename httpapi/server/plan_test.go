@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/analyse/explain"
 	"github.com/chancery-dev/chancery/projector/analyse/plan"
 )
@@ -105,6 +106,27 @@ func TestPlanFilesAgainstWhatWasHeld(t *testing.T) {
 	for _, o := range p.Objects {
 		if len(o.Parts) > 0 {
 			t.Errorf("%s would change %+v, but it is held", o.Key, o.Parts)
+		}
+	}
+}
+
+func TestAPlanSaysWhetherAHoldEnds(t *testing.T) {
+	in := start(t)
+	c := in.client(pki.Operator)
+	in.serve(in.east.gateway()...)
+	in.serve(in.east.mapping("web", "10.0.0.2"))
+	if _, err := c.Rollback(t.Context(), httpapi.RollbackCommand{Objects: []string{"mapping/web"}, Reason: "5xx"}); err != nil {
+		t.Fatal(err)
+	}
+	in.arrives(httpapi.Wait{Object: "mapping/web"}, projector.DeliveryHeld, "h1")
+	for service, note := range map[string]string{"10.0.0.2": "stays held", "10.0.0.3": "hold h1 ends"} {
+		p, err := c.PlanFiles(t.Context(), httpapi.PlanFilesCommand{Objects: []httpapi.PlanObject{{
+			Group: "getambassador.io", Kind: "Mapping", Namespace: "default", Name: "web",
+			Object: json.RawMessage(`{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"web","namespace":"default"},
+				"spec":{"hostname":"*","prefix":"/web/","service":"` + service + `","timeout_ms":5000}}`),
+		}}})
+		if err != nil || len(p.Notes) != 1 || !strings.Contains(p.Notes[0].String(), note) || p.Same != (note == "stays held") {
+			t.Errorf("%s: %+v, %v", service, p, err)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/query"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/access"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/projector"
@@ -88,6 +89,9 @@ func (s *server) registerReads(api huma.API) {
 	huma.Register(api, readOperation("status", "/v1/status", "The status of the install"),
 		func(ctx context.Context, p *FleetParam) (*body[httpapi.Status], error) {
 			var out body[httpapi.Status]
+			// Of the caller's namespaces in other clusters, it has only the holds.
+			served := ctx
+			ctx = access.InOwnClusters(ctx)
 			if m := momentOf(ctx); m != nil {
 				return &out, s.inspect(ctx, p.Fleet, func(in hub.Inside) {
 					out.Body = query.Status(in, s.Ledger.Install(), consensus.Status{})
@@ -98,6 +102,11 @@ func (s *server) registerReads(api huma.API) {
 			err := s.inspectAll(ctx, p.Fleet, func(in hub.Inside) { all = append(all, query.Status(in, s.Ledger.Install(), s.replicas())) })
 			if err == nil {
 				out.Body = query.MergeStatus(all)
+			}
+			if err == nil && len(out.Body.Holds) > 0 && access.SightOf(ctx).Limited {
+				var holds httpapi.List[httpapi.Hold]
+				holds, err = listAll(served, s, p.Fleet, query.Holds)
+				out.Body.Holds = holds.Items
 			}
 			if s.Problem != nil && err == nil {
 				if problem := s.Problem(); problem != "" {

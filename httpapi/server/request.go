@@ -148,17 +148,16 @@ const (
 // eventsOf returns the events behind one step in a request's history, with their changed fields. The changes that the caller
 // may not see become a single placeholder event, which says only when they were served.
 func (s *server) eventsOf(ctx context.Context, step history.Step) (events []httpapi.Event, err error) {
-	own := access.SightOf(access.InOwnClusters(ctx)) // the manifests and events of other clusters stay hidden
-	hidden := false
+	sight, hidden := access.SightOf(ctx), false
 	for _, c := range step.Changes {
 		switch {
-		case c.Object != (ledger.ObjectKey{}) && own.Hides(c.Object):
+		case c.Object != (ledger.ObjectKey{}) && sight.Hides(c.Object):
 			hidden = true
 		case c.Kind == history.Upgraded:
 			summary := fmt.Sprintf("of the hub, from %s to %s", c.Builds[0], c.Builds[1])
 			events = append(events, httpapi.Event{Position: uint64(c.Position), Time: step.At, Cluster: ledger.InstallScope, Type: upgradeChange, Summary: message.Plain(summary)})
 		default:
-			recorded, err := s.recordedChange(ctx, own, c)
+			recorded, err := s.recordedChange(ctx, sight, c)
 			if err != nil {
 				return nil, err
 			}
@@ -169,7 +168,13 @@ func (s *server) eventsOf(ctx context.Context, step history.Step) (events []http
 	if hidden {
 		events = append(events, httpapi.Event{Position: uint64(step.Position), Time: step.At, Type: hiddenChange, Summary: "of an object " + message.Elsewhere})
 	}
-	return events, s.addFields(events)
+	err = s.addFields(events)
+	for i, e := range events {
+		if inOtherCluster(ctx, e.Object) {
+			events[i].Fields, events[i].MoreFields, events[i].GitRevision = nil, 0, ""
+		}
+	}
+	return events, err
 }
 
 // recordedChange returns the ledger event of a change and, if a hold had kept the change back, that of the hold's release.

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/query"
@@ -15,11 +17,16 @@ import (
 
 // A route that several clusters have in a shared namespace is served once, under the name of one of them. Its team must
 // find it from any of these clusters. So who may view such a namespace in one cluster sees what the whole fleet serves for it.
-// Like any right to view, that covers the past. The other clusters' manifests and events stay hidden.
+// Like any right to view, that covers the past. The other clusters' manifests stay hidden.
 
-// servedPaths are the operations that show the served configuration.
+// showsServed reports whether a request asks for the served configuration, or for the holds that decide it.
+func showsServed(r *http.Request) bool {
+	readsHolds := r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/v1/holds")
+	return readsHolds || slices.Contains(servedPaths, r.URL.Path)
+}
+
 var servedPaths = []string{
-	"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan",
+	"/v1/status", "/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan",
 	httpapi.PlanPath, httpapi.RequestHistoryPath, httpapi.RequestBlamePath,
 }
 
@@ -35,6 +42,12 @@ func (s *server) acrossFleets(ctx context.Context) context.Context {
 		return ctx // the operation will report the error
 	}
 	return access.WithSharedNamespaces(ctx, in.State)
+}
+
+// inOtherCluster reports whether the manifest of an object is hidden from the caller, even if they may see how it is served.
+func inOtherCluster(ctx context.Context, key string) bool {
+	k, err := ledger.ParseObjectKey(key)
+	return err == nil && access.SightOf(access.InOwnClusters(ctx)).Hides(k)
 }
 
 // clusterOfShared picks the cluster in which to plan objects whose namespaces all the clusters share: the one with the

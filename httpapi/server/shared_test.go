@@ -150,8 +150,13 @@ func TestAHolderRollsBackInAllClusters(t *testing.T) {
 	if code, answer := in.ask(dana, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x","expect":"`+plan.Digest+`"}`); code != http.StatusOK {
 		t.Fatalf("%d %s", code, answer)
 	}
-	if _, answer := in.ask(dana, "GET /v1/holds/h1"); !strings.Contains(answer, `"id":"h1"`) || strings.Contains(answer, "9000") {
-		t.Errorf("the hold is %s", answer)
+	// Whoever may release a hold sees what it holds and why.
+	for _, call := range []string{"GET /v1/holds/h1", "GET /v1/holds", "GET /v1/status"} {
+		_, answer := in.ask(dana, call)
+		named := strings.Contains(answer, "east:Mapping.getambassador.io/default/web") && strings.Contains(answer, `"reason":"x"`)
+		if !named || strings.Contains(answer, "timeout_ms") {
+			t.Errorf("%s: %s", call, answer)
+		}
 	}
 	in.tell(west.put(v3, "Mapping", "web", spec(slowWeb)))
 	in.is("west:mapping/web", projector.DeliveryHeld, "h1")
@@ -204,7 +209,9 @@ func TestAURLIsRolledBackFromAnyCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	dana, request := in.clientOf(credentials), about(t, "shop.example/web/")
-	wantBlame(t, dana, request, httpapi.UndoRollback, "change") // the event is the east's
+	if blame := wantBlame(t, dana, request, httpapi.UndoRollback, "put web"); blame.Cause != nil && len(blame.Cause.Changes[0].Fields) > 0 {
+		t.Errorf("the blame shows the manifest of the east: %+v", blame.Cause.Changes)
+	}
 	plan, err := dana.PlanRollback(t.Context(), httpapi.RollbackCommand{About: &request})
 	if err != nil || len(plan.Objects) != 1 || plan.Objects[0].Object.Cluster != "east" {
 		t.Errorf("the plan is %+v, %v", plan.Objects, err)

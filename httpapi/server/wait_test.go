@@ -87,7 +87,7 @@ func TestAMappingWithoutAHostIsNotServed(t *testing.T) {
 		return httpapi.PlanObject{Group: "getambassador.io", Kind: kind, Namespace: "default", Name: name, Object: json.RawMessage(o)}
 	}
 	files := []httpapi.PlanObject{file("Mapping", "b", `"hostname": "b.test", "prefix": "/", "service": "web"`), file("Host", "b", host)}
-	in.arrives(httpapi.Wait{}, projector.DeliveryWaiting, "there is no Host", files...)
+	in.arrives(httpapi.Wait{}, projector.DeliveryWaiting, "Host.getambassador.io/default/b is not recorded yet", files...)
 	in.tell(in.east.put(v3, "Host", "b", spec(host)))
 	in.arrives(httpapi.Wait{}, projector.DeliveryServed, "", files...)
 	in.arrives(httpapi.Wait{}, projector.DeliveryWaiting, "not recorded as the file has it", file("Host", "b", `"hostname": "b.test"`))

@@ -318,3 +318,29 @@ func TestAnotherCopyIsNoOtherBackend(t *testing.T) {
 		t.Errorf("going back changes %+v, want only %q", groups, want)
 	}
 }
+
+// An API server adds defaults and a creationTimestamp to the files of a team.
+func TestPlansOfFilesThatAClusterHasAlready(t *testing.T) {
+	f := newTwoClusters(t, "shop", "infra")
+	const route = `{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: web, namespace: shop%s},
+  spec: {parentRefs: [{name: edge, namespace: infra}], rules: [{backendRefs: [{name: %s, port: 80%s}]%s}]}}`
+	file := func(backend string) string { return fmt.Sprintf(route, "", backend, "", "") }
+	recorded := func(backend string) string {
+		return fmt.Sprintf(route, `, creationTimestamp: "2026-01-01T00:00:00Z"`, backend, `, group: "", kind: Service, weight: 1`, ", matches: [{path: {type: PathPrefix, value: /}}]")
+	}
+	f.applyIn("east", recorded("v0"))
+	f.applyIn("west", recorded("v0"))
+	f.applyIn("west", recorded("v1"))
+	for _, c := range []struct {
+		cluster ledger.ClusterName
+		backend string
+		objects int
+		same    bool
+	}{{"west", "v1", 0, true}, {"east", "v0", 0, true}, {"east", "v1", 1, true}, {"west", "v2", 1, false}} {
+		p, err := plan.Make(f.c.Inputs(), plan.Change{Put: readYAML(t, c.cluster, []byte(file(c.backend)), 0)})
+		hasFindings := func(o plan.Effect) bool { return len(o.Findings) > 0 }
+		if err != nil || p.Same != c.same || len(p.Objects) != c.objects || slices.ContainsFunc(p.Objects, hasFindings) {
+			t.Errorf("%s in the %s: %+v, %v", c.backend, c.cluster, p.Objects, err)
+		}
+	}
+}

@@ -358,7 +358,7 @@ func (c *comparison) listener(name string) error {
 	if err != nil {
 		return err
 	}
-	d := Difference{Kind: ListenerPart, Change: changeOf(a != nil, b != nil), Name: fmt.Sprint("on port ", portOf(cmp.Or(b, a)))}
+	d := Difference{Kind: ListenerPart, Change: changeOf(a != nil, b != nil), Name: fmt.Sprint("on port ", cmp.Or(envoy.PublicPort(cmp.Or(b, a)), portOf(cmp.Or(b, a))))}
 	if cmp.Or(b, a).UdpListenerConfig != nil {
 		d.Name += " (UDP)"
 	}

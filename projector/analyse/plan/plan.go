@@ -2,8 +2,10 @@ package plan
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -15,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/message"
 	"github.com/chancery-dev/chancery/projector/read/kinds"
+	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/write/envoy"
 )
 
@@ -27,6 +30,8 @@ type Change struct {
 	// Put has some. Secrets stay, because whatever refers to a deleted Secret is served for
 	// projector.KeepDeleted.
 	Prune bool
+	// Unhold has the objects whose holds end by the change.
+	Unhold []ledger.ObjectKey
 	// Metered limits the size of the objects that are new or changed. Make returns ErrTooLarge beyond it.
 	Metered bool
 }
@@ -133,6 +138,13 @@ func Make(base compile.Inputs, change Change) (Plan, error) {
 			return Plan{}, ErrTooLarge
 		}
 	}
+	changes = slices.DeleteFunc(changes, func(c projector.Change) bool {
+		same := isApplied(c, base.Settings.AmbassadorID)
+		if same {
+			what[c.Key] = Unchanged
+		}
+		return same
+	})
 	for _, o := range change.Put {
 		if _, changed := what[o.Key]; !changed {
 			what[o.Key] = Unchanged
@@ -140,7 +152,33 @@ func Make(base compile.Inputs, change Change) (Plan, error) {
 	}
 	shared := copiesIn(base)
 	base.Objects = shared.place(base.Objects, changes)
-	return of(base, changes, what, compile.Planned(apis.All, base, changes), shared)
+	return of(base, changes, what, compile.OverlayChange{Claims: compile.Planned(apis.All, base, changes), Unhold: change.Unhold}, shared)
+}
+
+// isApplied reports whether a change only puts the file that an API server already has. The server adds defaults and a
+// creationTimestamp, so the two are compared as they are read.
+func isApplied(c projector.Change, ambassadorID string) bool {
+	if c.Before == nil || c.After == nil {
+		return false
+	}
+	var recorded, file map[string]any
+	if errors.Join(json.Unmarshal(c.Before.Raw, &recorded), json.Unmarshal(c.After.Raw, &file)) != nil {
+		return false
+	}
+	recordedMeta, _ := recorded["metadata"].(map[string]any)
+	fileMeta, _ := file["metadata"].(map[string]any)
+	// Some labels and annotations take effect without being decoded.
+	same := func(field string) bool { return reflect.DeepEqual(recordedMeta[field], fileMeta[field]) }
+	if recordedMeta["creationTimestamp"] == nil || fileMeta == nil || !same("labels") || !same("annotations") {
+		return false
+	}
+	fileMeta["creationTimestamp"] = recordedMeta["creationTimestamp"]
+	read := func(fields map[string]any) routing.Decoded {
+		raw, _ := json.Marshal(fields) // it came from JSON
+		return apis.All.Decode(&projector.Object{Key: c.Key, Raw: raw}, ambassadorID)
+	}
+	was := read(recorded)
+	return len(was.Units) > 0 && reflect.DeepEqual(was, read(file))
 }
 
 // OfRecorded returns the plan for serving recorded objects, or for serving them no longer. claims has the
@@ -152,12 +190,10 @@ func OfRecorded(base compile.Inputs, changes []projector.Change, claims map[proj
 			what[c.Key] = Deleted
 		}
 	}
-	return of(base, changes, what, claims, nil)
+	return of(base, changes, what, compile.OverlayChange{Claims: claims}, nil)
 }
 
-func of(
-	base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, claims map[projector.Claim]projector.Standing, shared copies,
-) (Plan, error) {
+func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, overlay compile.OverlayChange, shared copies) (Plan, error) {
 	before, compiler := compile.Full(apis.All, base.Settings, slices.Values(base.Objects), base.Overlay)
 	old := reports(compiler, nil)
 	sources := sourcesOf(compiler, before.Snapshot)
@@ -170,7 +206,7 @@ func of(
 	compiler.Changed()
 
 	compiler.Apply(changes)
-	compiler.SetOverlay(compile.OverlayChange{Claims: claims})
+	compiler.SetOverlay(overlay)
 	after := compiler.Compile()
 	if behind := shared.catchingUp(compiler, changes); len(behind) > 0 {
 		compiler.Apply(behind)

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -31,10 +32,14 @@ func Unreachable(
 		out[k] = append(out[k], projector.Finding{Code: projector.CodeShadowed, Severity: projector.Warning, Other: other, Message: m})
 	}
 	deadRoutes, present := diff.Unreachable(s, only, sources)
+	// A copy that is equal to another cluster's has no routes of its own. One that is not shared has a finding.
+	for _, k := range slices.Collect(maps.Keys(present)) {
+		present[projector.WithoutCluster(k)] = true
+	}
 	for _, o := range objects {
 		report := reports[o.Key]
 		flawless := report.State == projector.Accepted && len(report.Findings) == 0
-		if flawless && !present[o.Key] && needsRoute(o) {
+		if flawless && !present[projector.WithoutCluster(o.Key)] && needsRoute(o) {
 			warn(o.Key, nil, "no request can reach its routes: a more specific listener or Host takes their hostnames")
 		}
 	}
