@@ -32,7 +32,7 @@ var may = map[string][]string{
 	"projector/read/policy":       {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing", "api/...", "projector/match"},
 	"projector/read/ingress":      {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing"},
 	"projector/apis":              {"ledger", "projector", "projector/bind/hosts", "projector/compile", "projector/routing", "projector/read/core", "projector/read/emissary", "projector/read/gateway", "projector/bind/gateways", "projector/read/ingress", "projector/read/multicluster", "projector/read/policy", "projector/bind/policies"},
-	"projector/read/kinds":        {"projector", "projector/read/emissary", "projector/read/gateway", "projector/read/ingress", "projector/read/multicluster", "projector/read/policy", "api/...", "projector/routing"},
+	"projector/read/kinds":        {"ledger", "projector", "projector/read/emissary", "projector/read/gateway", "projector/read/ingress", "projector/read/multicluster", "projector/read/policy", "api/...", "projector/routing"},
 	"projector/read/multicluster": {"internal/spell", "ledger", "projector", "projector/read/core", "projector/routing", "api/..."},
 	"projector/write/envoy":       {"projector", "projector/write/ir", "projector/match"},
 	// The compiler knows no API: package apis has them.
@@ -51,7 +51,7 @@ var may = map[string][]string{
 	"projector/match":           {"projector/write/ir"},
 	"projector/message":         {"ledger"},
 	"projector/analyse/effect":  {"projector/analyse/explain", "ledger", "projector", "projector/write/ir", "projector/write/envoy", "projector/analyse/diff"},
-	"projector/analyse/plan":    {"projector/analyse/diff", "projector/internal/...", "projector/write/ir", "ledger", "projector", "projector/compile", "projector/read/kinds", "projector/apis", "projector/write/envoy", "projector/analyse/explain"},
+	"projector/analyse/plan":    {"projector/analyse/diff", "projector/internal/...", "projector/write/ir", "ledger", "projector", "projector/compile", "projector/read/kinds", "projector/apis", "projector/write/envoy", "projector/analyse/explain", "projector/routing", "api/..."},
 	"projector/snapshots":       {"internal/boltfile", "internal/disk", "projector", "projector/write/ir", "ledger"},
 
 	"federation/decision":        {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/analyse/effect", "projector/read/kinds"},
@@ -86,8 +86,8 @@ var may = map[string][]string{
 	"httpapi/access/door":   {"httpapi"},
 	"app/cli/show":          {"app/standalone", "federation/command", "federation/decision", "federation/history", "httpapi", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan"},
 	"httpapi/server":        {"app/standalone", "federation", "federation/command", "federation/decision", "federation/health", "federation/history", "federation/hub", "federation/install", "federation/query", "federation/traffic", "httpapi", "httpapi/access", "internal/pki", "ledger", "ledger/backup", "ledger/boltstore", "ledger/consensus", "projector", "projector/analyse/diff", "projector/analyse/effect", "projector/analyse/explain", "projector/analyse/plan", "projector/compile", "projector/match", "projector/read/kinds", "projector/snapshots", "projector/write/envoy"},
-	"httpapi/access":        {"federation", "federation/command", "federation/decision", "federation/history", "federation/hub", "federation/install", "federation/query", "federation/rollout", "httpapi", "internal/pki", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan", "projector/match"},
-	"federation/query":      {"federation", "federation/decision", "federation/fleet", "federation/history", "federation/hub", "federation/install", "federation/rollout", "httpapi", "ledger", "ledger/consensus", "projector", "projector/read/kinds"},
+	"httpapi/access":        {"federation", "federation/command", "federation/decision", "federation/history", "federation/hub", "federation/install", "federation/query", "federation/rollout", "federation/traffic", "httpapi", "internal/pki", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan", "projector/match"},
+	"federation/query":      {"federation", "federation/decision", "federation/fleet", "federation/history", "federation/hub", "federation/install", "federation/rollout", "httpapi", "ledger", "ledger/consensus", "projector", "projector/read/kinds", "api/..."},
 	"console":               {"federation/decision", "federation/history", "httpapi", "ledger", "projector", "projector/analyse/explain", "projector/read/kinds"},
 	"httpapi/access/signin": {"federation", "federation/decision", "httpapi", "httpapi/access", "internal/pki"},
 
