@@ -217,7 +217,10 @@ func (p *pass) takeHeirs(b *batch, rings selection.Rings) {
 	}
 	tenants := slices.Sorted(maps.Keys(byTenant))
 	all := changesOf(tenants)
-	b.changes = changesOf(fewest(tenants, func(some []string) bool { return p.gap(rings, changesOf(some), all) == "" }))
+	// An idle route that is about to be replaced fills no gap: it leaves the rings in place of coming into service.
+	rest, along := p.uncover(b, rings)
+	leavesNoGap := func(some []string) bool { return p.gap(rest, overlaid(along, changesOf(some)), all) == "" }
+	b.changes = changesOf(fewest(tenants, leavesNoGap))
 }
 
 // maxProbes bounds the subsets that fewest tries.
