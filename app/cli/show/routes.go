@@ -56,7 +56,11 @@ func Gateways(w io.Writer, l httpapi.List[httpapi.Gateway], o Options) error {
 // troubleText writes a route that fails or has slowed down, with its diagnosis.
 func troubleText(b *strings.Builder, r httpapi.Route, now time.Time) {
 	symptom, since := r.Symptom()
-	fmt.Fprintf(b, "FAILING  %s of %s, for %s: %s\n", Clean(r.Host+r.Path), Clean(ownerOf(r)), age(now, since), symptom)
+	requests := r.Host + r.Path
+	if len(r.Conditions) > 0 {
+		requests += " if " + strings.Join(r.Conditions, ", ")
+	}
+	fmt.Fprintf(b, "FAILING  %s of %s, for %s: %s\n", Clean(requests), Clean(ownerOf(r)), age(now, since), symptom)
 	diagnosisText(b, r, now)
 }
 
@@ -89,7 +93,7 @@ func diagnosisText(b *strings.Builder, r httpapi.Route, now time.Time) {
 	case r.ExampleURL() != "":
 		line("next:", message.Sprintf("‹chancery blame %s›", r.ExampleURL()))
 	default:
-		line("next:", message.Sprintf("‹chancery history %s›", r.Owner))
+		line("next:", message.Sprintf("‹chancery history %s›", ownerOf(r))) // the reader may have only another cluster's copy
 	}
 }
 

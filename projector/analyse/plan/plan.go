@@ -193,7 +193,9 @@ func OfRecorded(base compile.Inputs, changes []projector.Change, claims map[proj
 	return of(base, changes, what, compile.OverlayChange{Claims: claims}, nil)
 }
 
-func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, overlay compile.OverlayChange, shared copies) (Plan, error) {
+func of(
+	base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, overlay compile.OverlayChange, shared copies,
+) (Plan, error) {
 	before, compiler := compile.Full(apis.All, base.Settings, slices.Values(base.Objects), base.Overlay)
 	old := reports(compiler, nil)
 	sources := sourcesOf(compiler, before.Snapshot)
