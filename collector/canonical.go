@@ -353,8 +353,6 @@ type Object struct {
 	Where string
 	// SecretRefs lists the Secrets and ConfigMaps that the object refers to, or one that is embedded in it.
 	SecretRefs []ledger.ObjectKey
-	// Required means that a ConfigMap is recorded even if nothing refers to it.
-	Required bool
 	// Embedded has the objects that it carries; see projector.Kinds.Split. Incomplete means that it
 	// carries more, which cannot be read.
 	Embedded   []*Object

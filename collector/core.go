@@ -614,24 +614,20 @@ func (c *Core) update(k ledger.ObjectKey, o *Object) {
 	if o == nil && !recorded {
 		delete(c.skipped, k)
 	}
-	switch required := o != nil && o.Required || old != nil && old.Required; {
-	case onDemand(k) && !recorded && !required:
+	switch {
+	case onDemand(k) && !recorded:
 		// It enters the ledger because of the references, even if it is read after them.
 		for namespace := range c.refs[k] {
 			c.mark(namespace, k)
 		}
-	case !c.unreferenced(k) || required: // otherwise the change makes no difference
+	case !c.unreferenced(k): // otherwise the change makes no difference
 		c.mark(ownerOf(k), k)
 	}
 }
 
 // unreferenced reports whether an object is left out of the ledger because nothing refers to it.
 func (c *Core) unreferenced(k ledger.ObjectKey) bool {
-	if !onDemand(k) || len(c.refs[k]) > 0 {
-		return false
-	}
-	o := c.want[k]
-	return o == nil || !o.Required
+	return onDemand(k) && len(c.refs[k]) == 0
 }
 
 // digestOf returns the digest of a version, or zero for nil.

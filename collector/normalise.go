@@ -15,8 +15,6 @@ type Normaliser struct {
 	Cluster ledger.ClusterName
 	// DigestKey is the cluster's key for digests of Secret values; see SecretDigestKey.
 	DigestKey []byte
-	// NginxConfigMap is the one ConfigMap that is recorded whether or not an object refers to it, if any.
-	NginxConfigMap ConfigMapName
 }
 
 // Normalise returns the converted object, or nil if its kind is not collected. The error is a
@@ -33,9 +31,8 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		}
 		return nil, nil
 	}
-	required := gk == ConfigMapKind && name != "" && n.NginxConfigMap == ConfigMapName{namespace, name}
 	validName := err == nil && !strings.Contains(name, projector.EmbeddedMark)
-	if gk == ConfigMapKind && !required && !validName {
+	if gk == ConfigMapKind && !validName {
 		return nil, nil // nothing can refer to it
 	}
 	if err != nil {
@@ -47,7 +44,7 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 	o := &Object{
 		Key:   ledger.ObjectKey{Cluster: n.Cluster, Group: gk.Group, Kind: gk.Kind, Namespace: namespace, Name: name},
 		Actor: actorOf(obj),
-		Where: where, Required: required,
+		Where: where,
 	}
 	if o.Actor.Name == "" && owner != "" {
 		o.Actor = ledger.Actor{Name: owner, Source: "file"}
@@ -57,10 +54,8 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 			return nil, fmt.Errorf("%s %s: %w", gk, qualified(namespace, name), err)
 		}
 	}
-	if required {
-		obj = withProtectionsOnly(obj)
-	} else if gk == ConfigMapKind {
-		obj = withAnchorsOnly(obj)
+	if gk == ConfigMapKind {
+		obj = recordedConfigMap(obj)
 	}
 	if outline := kinds.All.Of(o.Key).Outline; outline != nil {
 		obj = map[string]any{"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": plainMetadata(obj), "spec": outline(obj["spec"])}

@@ -127,7 +127,7 @@ var Codes = []CodeInfo{
 	{CodeLiteralPath, "the path of an Ingress looks like a pattern, and is compared as it is written", "write a plain path, or use an HTTPRoute with a RegularExpression match"},
 	{CodeUnlikeEmissary, "Emissary served this Ingress differently", "check the difference, then use the ingress class chancery"},
 	{CodeSamePath, "two paths of Ingresses have the same host, path and type", "remove one of the two"},
-	{CodeNginxSettings, "the ConfigMap of ingress-nginx closes all Ingresses", "use the resource that the message names, then remove the key"},
+	{CodeNginxSettings, "a setting of ingress-nginx is not supported", "use the resource that the message names, then remove the flag or key"},
 	{CodeNotInForce, "a protection is not in force", "correct or remove it; until then its last good version serves, or its requests are refused"},
 	{CodeFailOpen, "requests are served without a protection", "correct or remove it, then start without --fail-open"},
 	{CodeExperimental, "a field needs the experimental channel of Gateway API", "install the definitions of that channel, or remove the field"},

@@ -78,6 +78,8 @@ type ObjectReport struct {
 	Digest   ledger.Digest    `json:"digest"`            // digest of the source version
 	Serving  ledger.Digest    `json:"serving,omitempty"` // digest of the compiled version, if it is another
 	Findings []Finding        `json:"findings,omitempty"`
+	// ForeignStatus means that another controller writes the status of the object.
+	ForeignStatus bool `json:"foreignStatus,omitempty"`
 	// Outcomes has the conditions of the compiled version, if its API has any. See MergeOutcomes for their order.
 	Outcomes []Outcome `json:"outcomes,omitempty"`
 }

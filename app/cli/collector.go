@@ -163,13 +163,7 @@ func kubeFlags(cmd *cobra.Command, c *node.KubeConfig) {
 		"MiB of changes that one namespace may record in a minute; it may have 32 times as much in total")
 	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service through which users reach the edges; served Ingresses get its address")
 	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names to set on served Ingresses, instead of a Service's")
-	nginxFlag(f, &c.NginxConfigMap)
 	f.BoolVar(&c.NoStatus, "no-status", false, "do not write the status of objects back to clusters")
-}
-
-func nginxFlag(f *pflag.FlagSet, name *collector.ConfigMapName) {
-	f.Var(name, "ingress-nginx-configmap",
-		"NAMESPACE/NAME of ingress-nginx's ConfigMap; all Ingresses answer 503 while it has a protection or cannot be read")
 }
 
 // checkKube returns an error that names the flag with a wrong value.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/chancery-dev/chancery/app/cli/show"
 	"github.com/chancery-dev/chancery/app/standalone"
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -33,7 +32,6 @@ func compileCommand() *cobra.Command {
 	var quiet, strict bool
 	var at *string
 	var ads adsFlags
-	var nginx collector.ConfigMapName
 	cmd := &cobra.Command{
 		Use: "compile FILE… | --at MOMENT", Short: "Compile YAML files or a recorded moment to Envoy configuration",
 		Long: `Compile Kubernetes YAML, including Secrets and EndpointSlices, as an install
@@ -82,7 +80,7 @@ is 3 if there are findings of severity error.`,
 			if files, err = allFiles(files, args); err != nil {
 				return err
 			}
-			in, err := readFiles(cmd, files, cluster, nginx)
+			in, err := readFiles(cmd, files, cluster)
 			if err != nil {
 				return err
 			}
@@ -105,7 +103,6 @@ is 3 if there are findings of severity error.`,
 	f.StringVar(&format, "format", compileFormats[0], "envoy-static, envoy-ads or json")
 	f.StringVar(&out, "file", "", "file to write instead of standard output")
 	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
-	nginxFlag(f, &nginx)
 	addCompileFlags(cmd, &settings, "")
 	f.BoolVarP(&quiet, "quiet", "q", false, "do not print findings or the summary")
 	f.BoolVar(&strict, "strict", false, "exit with 3 if there are findings of severity error")

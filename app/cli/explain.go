@@ -14,7 +14,6 @@ import (
 
 	"github.com/chancery-dev/chancery/app/cli/show"
 	"github.com/chancery-dev/chancery/app/standalone"
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -25,7 +24,6 @@ import (
 // explainFlags are the flags of explain that shape the question.
 type explainFlags struct {
 	files       []string
-	nginx       collector.ConfigMapName
 	port        uint16
 	sni, source string
 	all         bool
@@ -113,7 +111,6 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 	at = atFlag(cmd)
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
-	nginxFlag(f, &flags.nginx)
 	f.BoolVar(&flags.all, "all", false, "show everything; also other ports, connections, hostnames and paths")
 	f.IntVar(&flags.limit, "limit", explain.DefaultLimit, "maximum number of results, 1 to 1000; applies to routes")
 	flags.addRequestFlags(f)
@@ -224,7 +221,7 @@ func (f explainFlags) offline(
 	if err := ledger.ClusterName(cluster).Validate(); err != nil {
 		return explain.Explanation{}, usageError("--cluster: " + err.Error())
 	}
-	in, err := standalone.ReadWithConfigMap(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster), f.nginx)
+	in, err := standalone.Read(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster))
 	if err != nil {
 		return explain.Explanation{}, err
 	}

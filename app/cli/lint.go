@@ -11,7 +11,6 @@ import (
 
 	"github.com/chancery-dev/chancery/app/cli/show"
 	"github.com/chancery-dev/chancery/app/standalone"
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -24,7 +23,7 @@ func lintCommand() *cobra.Command {
 	settings := projector.DefaultSettings()
 	var files, suppress []string
 	var cluster, severity string
-	var nginx collector.ConfigMapName
+	var fromNginx bool
 	cmd := &cobra.Command{
 		Use: "lint FILE…", Short: "Check YAML files for problems",
 		Long: `Compile Kubernetes YAML as an install would, and report the findings. Each finding
@@ -33,6 +32,10 @@ fix. Fields that have no effect are reported too.
 
 Include the objects that the files refer to, such as Secrets and Services.
 To see the findings of a running install, use: chancery get findings
+
+With --from-ingress-nginx, the classes of ingress-nginx count as handed over, and
+the report says which hostnames work as they are. Without files, it reads the
+cluster of your kubeconfig. Nothing has to be installed, and nothing is changed.
 
 Formats: -o table, wide, json, yaml, name or sarif.
 
@@ -54,10 +57,7 @@ Exit code 3: there are findings at or above --severity.`,
 			if err := ledger.ClusterName(cluster).Validate(); err != nil {
 				return usageError("--cluster: " + err.Error())
 			}
-			if files, err = allFiles(files, args); err != nil {
-				return err
-			}
-			in, err := readFiles(cmd, files, cluster, nginx)
+			in, err := lintInput(cmd, slices.Concat(files, args), cluster, fromNginx)
 			if err != nil {
 				return err
 			}
@@ -67,10 +67,9 @@ Exit code 3: there are findings at or above --severity.`,
 			}
 			report := show.LintReport{Tally: compiled.Tally(in), NotServed: show.IgnoredOf(compiled.Ignored(in))}
 			failed := false
-			for _, f := range compiled.Lint(in) {
-				if slices.Contains(suppress, string(f.Code)) {
-					continue
-				}
+			findings := slices.DeleteFunc(compiled.Lint(in), func(f standalone.Finding) bool { return slices.Contains(suppress, string(f.Code)) })
+			report.Verdict = compiled.Verdict(in, findings)
+			for _, f := range findings {
 				report.Add(lintFinding(f))
 				failed = failed || slices.Index(severities, string(f.Severity)) >= slices.Index(severities, severity)
 			}
@@ -88,9 +87,26 @@ Exit code 3: there are findings at or above --severity.`,
 	f.StringVar(&severity, "severity", string(projector.Error), "lowest severity that causes exit code 3: error, warning or info")
 	f.StringSliceVar(&suppress, "suppress", nil, "codes of findings to omit")
 	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
-	nginxFlag(f, &nginx)
+	f.BoolVar(&fromNginx, "from-ingress-nginx", false, "say which hostnames of ingress-nginx can move; without files, read the cluster")
 	addCompileFlags(cmd, &settings, "")
 	return cmd
+}
+
+// lintInput reads what is to be checked.
+func lintInput(cmd *cobra.Command, files []string, cluster string, fromNginx bool) (_ *standalone.Input, err error) {
+	if !fromNginx {
+		if files, err = allFiles(files, nil); err != nil {
+			return nil, err
+		}
+		return readFiles(cmd, files, cluster)
+	}
+	var objects []map[string]any
+	if len(files) == 0 {
+		if objects, err = readIngressCluster(cmd); err != nil {
+			return nil, err
+		}
+	}
+	return standalone.ReadHandedOver(files, cmd.InOrStdin(), objects, ledger.ClusterName(cluster))
 }
 
 // filesFlag adds -f to a command that reads files. allFiles returns them with those that stand as arguments.
@@ -106,8 +122,8 @@ func allFiles(flag, args []string) ([]string, error) {
 }
 
 // readFiles reads what is to be compiled. Files without anything in them are no files that are right.
-func readFiles(cmd *cobra.Command, files []string, cluster string, nginx collector.ConfigMapName) (*standalone.Input, error) {
-	in, err := standalone.ReadWithConfigMap(files, cmd.InOrStdin(), ledger.ClusterName(cluster), nginx)
+func readFiles(cmd *cobra.Command, files []string, cluster string) (*standalone.Input, error) {
+	in, err := standalone.Read(files, cmd.InOrStdin(), ledger.ClusterName(cluster))
 	if err == nil && in.Empty() {
 		return nil, fmt.Errorf("%s: no objects found; in a directory, only files that end in .yaml, .yml or .json are read", strings.Join(files, ", "))
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/chancery-dev/chancery/app/cli/show"
 	"github.com/chancery-dev/chancery/app/standalone"
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -26,7 +25,6 @@ type planFlags struct {
 	against string
 	prune   bool
 	failOn  []string
-	nginx   collector.ConfigMapName
 }
 
 // againstLive compares with the objects of an install.
@@ -101,7 +99,6 @@ undecided ones, and 0 for other changes.`,
 	}
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
-	nginxFlag(f, &flags.nginx)
 	f.StringVar(&flags.against, "against", againstLive, "what to apply the objects to: live, a revision rN, or a file or directory")
 	f.BoolVar(&flags.prune, "prune", false, "plan to delete other objects of the same kinds in the same namespaces")
 	f.StringSliceVar(&flags.failOn, "fail-on", nil, "fail if there are requests of one of these classes: "+classNames)
@@ -135,7 +132,7 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	if err := cluster.Validate(); err != nil {
 		return out, usageError("--cluster: " + err.Error())
 	}
-	in, err := readFiles(cmd, p.files, string(cluster), p.nginx)
+	in, err := readFiles(cmd, p.files, string(cluster))
 	if err != nil {
 		return out, err
 	}
@@ -189,7 +186,7 @@ func (p planFlags) standalone(cmd *cobra.Command, in *standalone.Input, settings
 	if _, err := os.Stat(p.against); err != nil {
 		return out, usageError(fmt.Sprintf("--against %q: want live, a revision rN, or a file or directory (%v)", p.against, err))
 	}
-	over, err := standalone.ReadWithConfigMap([]string{p.against}, cmd.InOrStdin(), in.Cluster, p.nginx)
+	over, err := standalone.Read([]string{p.against}, cmd.InOrStdin(), in.Cluster)
 	if err != nil {
 		return out, err
 	}

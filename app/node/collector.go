@@ -126,7 +126,7 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	if err != nil {
 		return fail(err)
 	}
-	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey, NginxConfigMap: s.cfg.NginxConfigMap}
+	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey}
 	if s.cfg.Hook != nil {
 		if err := s.serveWebhook(ctx, g, normaliser); err != nil {
 			return fail(err)
@@ -140,7 +140,7 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	run := func(ctx context.Context, box *outbox.Box) error {
 		source := dir.NewSource(s.cfg.Cluster.Where, normaliser, dir.Timing{})
 		source.Logger = s.log
-		return s.collect(ctx, s.instance, normaliser.RequireConfigMap(source), box, nil)
+		return s.collect(ctx, s.instance, source, box, nil)
 	}
 	if s.cfg.Cluster.isKubernetes() {
 		if run, err = s.cluster(normaliser); err != nil {

@@ -39,9 +39,6 @@ type KubeConfig struct {
 	ServiceAnnotations map[string]string
 	// GatewayClass is the class to create for ClassAmbassadorID, or "". It needs EdgeService.
 	GatewayClass, ClassAmbassadorID string
-	// NginxConfigMap is the ConfigMap of ingress-nginx, whose protections apply to all Ingresses. It applies to
-	// directories too.
-	NginxConfigMap collector.ConfigMapName
 	// Lease elects the active one of several collectors. "" means none.
 	Lease string // NAMESPACE/NAME
 }
@@ -72,7 +69,7 @@ func (s *collectorPart) cluster(n collector.Normaliser) (func(context.Context, *
 			instance = fmt.Sprintf("%s-%d", s.instance, lives)
 		}
 		source := *cluster
-		findings := &collector.Findings{Source: n.RequireConfigMap(&source)}
+		findings := &collector.Findings{Source: &source}
 		g, ctx := errgroup.WithContext(ctx)
 		var addresses func() map[string][]string
 		if !s.cfg.NoStatus {

@@ -44,6 +44,7 @@ type Input struct {
 	places   map[ledger.ObjectKey]place
 	unread   []unread // the same as Findings
 	stdin    []byte
+	handover *Handover // nil unless the objects were read as handed over
 }
 
 // Empty reports whether the input has nothing at all, not even something that cannot be read.
@@ -64,71 +65,107 @@ var digestKey = bytes.Repeat([]byte{1}, 32)
 // Read reads files, directories, and standard input for "-". If an object occurs twice, the first
 // one counts, and there is a finding. The error is for a path that cannot be read at all.
 func Read(paths []string, stdin io.Reader, cluster ledger.ClusterName) (*Input, error) {
-	return ReadWithConfigMap(paths, stdin, cluster, collector.ConfigMapName{})
-}
-
-// ReadWithConfigMap is like Read, and also reads ingress-nginx's ConfigMap, unless its name is zero.
-func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterName, nginx collector.ConfigMapName) (*Input, error) {
-	if err := cluster.Validate(); err != nil {
+	in, objects, err := parse(paths, stdin, cluster)
+	if err != nil {
 		return nil, err
 	}
-	in := &Input{Cluster: cluster, places: map[ledger.ObjectKey]place{}}
-	seen := map[dir.ID]string{}
-	n := collector.Normaliser{Cluster: cluster, DigestKey: digestKey, NginxConfigMap: nginx}
-	var keys []ledger.ObjectKey
-	var raws [][]byte
-	var configMaps []*collector.Object // that count only if something refers to them
-	referenced := map[ledger.ObjectKey]bool{}
+	return in, in.normalise(objects)
+}
+
+// ReadHandedOver is Read for the files and for further objects, as they are after HandOver.
+func ReadHandedOver(paths []string, stdin io.Reader, further []map[string]any, cluster ledger.ClusterName) (*Input, error) {
+	in, objects, err := parse(paths, stdin, cluster)
+	if err != nil {
+		return nil, err
+	}
+	var all []map[string]any
+	for _, o := range objects {
+		all = append(all, o.Raw)
+	}
+	all, handover := HandOver(append(all, further...))
+	for _, o := range all[len(objects):] {
+		raw, err := json.Marshal(o)
+		if err != nil {
+			return nil, err
+		}
+		objects = append(objects, dir.Parse("", raw).Objects...)
+	}
+	in.handover = &handover
+	return in, in.normalise(objects)
+}
+
+// parse returns an input that has only the problems of the files, and their objects.
+func parse(paths []string, stdin io.Reader, cluster ledger.ClusterName) (in *Input, objects []*dir.Object, err error) {
+	if err := cluster.Validate(); err != nil {
+		return nil, nil, err
+	}
+	in = &Input{Cluster: cluster, places: map[ledger.ObjectKey]place{}}
 	for _, path := range paths {
 		contents, prefix, err := in.read(path, stdin)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, p := range contents.Problems {
 			code := projector.CodeMalformed
 			if p.Duplicate {
 				code = projector.CodeDuplicate
 			}
-			in.refuse(prefix, p, code)
+			p.File = join(prefix, p.File)
+			in.refuse(p, code)
 		}
 		for _, o := range contents.Objects {
-			where, key := join(prefix, o.Where), in.keyOf(o.ID)
-			if first, twice := seen[o.ID]; twice {
-				in.refuse(prefix, dir.Duplicate(o, first), projector.CodeDuplicate)
-				continue
+			o.Where = join(prefix, o.Where)
+		}
+		objects = append(objects, contents.Objects...)
+	}
+	return in, objects, nil
+}
+
+// normalise adds objects to the input.
+func (in *Input) normalise(objects []*dir.Object) error {
+	seen := map[dir.ID]string{}
+	n := collector.Normaliser{Cluster: in.Cluster, DigestKey: digestKey}
+	var keys []ledger.ObjectKey
+	var raws [][]byte
+	var configMaps []*collector.Object // that count only if something refers to them
+	referenced := map[ledger.ObjectKey]bool{}
+	for _, o := range objects {
+		where, key := o.Where, in.keyOf(o.ID)
+		if first, twice := seen[o.ID]; twice {
+			in.refuse(dir.Duplicate(o, first), projector.CodeDuplicate)
+			continue
+		}
+		seen[o.ID] = where
+		raw, err := json.Marshal(o.Raw)
+		if err != nil {
+			return fmt.Errorf("%s: %w", where, err)
+		}
+		in.live = append(in.live, live.NewObject(o.ID.Kind, o.ID.Namespace, o.ID.Name, raw))
+		normal, err := n.Normalise(o.Raw, where, o.Owner)
+		switch {
+		case err != nil:
+			code := projector.CodeMalformed
+			if errors.As(err, new(collector.KindError)) {
+				code = projector.CodeKind
 			}
-			seen[o.ID] = where
-			raw, err := json.Marshal(o.Raw)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", where, err)
+			in.refuse(dir.Problem{File: o.Where, Document: o.Document, Object: o.ID, Message: err.Error()}, code)
+		case normal == nil && live.Reads(o.ID.Kind):
+			in.onlyLive++
+		case normal == nil:
+			in.others = append(in.others, key)
+			in.places[key] = place{where, o.Document}
+		case key.Kind == collector.ConfigMapKind.Kind:
+			configMaps = append(configMaps, normal)
+			in.places[key] = place{where, o.Document}
+		default:
+			for _, k := range normal.SecretRefs {
+				referenced[k] = true
 			}
-			in.live = append(in.live, live.NewObject(o.ID.Kind, o.ID.Namespace, o.ID.Name, raw))
-			normal, err := n.Normalise(o.Raw, where, o.Owner)
-			switch {
-			case err != nil:
-				code := projector.CodeMalformed
-				if errors.As(err, new(collector.KindError)) {
-					code = projector.CodeKind
-				}
-				in.refuse(prefix, dir.Problem{File: o.Where, Document: o.Document, Object: o.ID, Message: err.Error()}, code)
-			case normal == nil && live.Reads(o.ID.Kind):
-				in.onlyLive++
-			case normal == nil:
-				in.others = append(in.others, key)
-				in.places[key] = place{where, o.Document}
-			case key.Kind == collector.ConfigMapKind.Kind && !normal.Required:
-				configMaps = append(configMaps, normal)
-				in.places[key] = place{where, o.Document}
-			default:
-				for _, k := range normal.SecretRefs {
-					referenced[k] = true
-				}
-				keys, raws = append(keys, normal.Key), append(raws, normal.Data)
-				in.places[normal.Key] = place{where, o.Document}
-				for _, e := range normal.Embedded {
-					keys, raws = append(keys, e.Key), append(raws, e.Data)
-					in.places[e.Key] = place{where, o.Document}
-				}
+			keys, raws = append(keys, normal.Key), append(raws, normal.Data)
+			in.places[normal.Key] = place{where, o.Document}
+			for _, e := range normal.Embedded {
+				keys, raws = append(keys, e.Key), append(raws, e.Data)
+				in.places[e.Key] = place{where, o.Document}
 			}
 		}
 	}
@@ -140,20 +177,16 @@ func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterNa
 			in.others = append(in.others, o.Key)
 		}
 	}
-	if missing := n.MissingConfigMap(); missing != nil && !slices.Contains(keys, missing.Key) {
-		keys, raws = append(keys, missing.Key), append(raws, missing.Data)
-	}
 	in.objects = compile.Objects(keys, raws)
-	return in, nil
+	return nil
 }
 
 func (in *Input) keyOf(id dir.ID) ledger.ObjectKey {
 	return ledger.ObjectKey{Cluster: in.Cluster, Group: id.Group, Kind: id.Kind, Namespace: id.Namespace, Name: id.Name}
 }
 
-// refuse records a problem with a file in the directory prefix.
-func (in *Input) refuse(prefix string, p dir.Problem, code projector.Code) {
-	p.File = join(prefix, p.File)
+// refuse records a problem with a file.
+func (in *Input) refuse(p dir.Problem, code projector.Code) {
 	u := unread{Problem: p, code: code}
 	if p.Object != (dir.ID{}) {
 		u.key = in.keyOf(p.Object)

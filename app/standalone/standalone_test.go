@@ -12,13 +12,11 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chancery-dev/chancery/app/standalone"
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/write/envoy"
@@ -163,26 +161,5 @@ func TestRead(t *testing.T) {
 	}
 	if _, err := standalone.Read(nil, nil, "Not A Label"); err == nil {
 		t.Error("a cluster's name that is none was taken")
-	}
-}
-
-// TestNginxConfigMap: a ConfigMap counts only if it is named, and one that is named must be there.
-func TestNginxConfigMap(t *testing.T) {
-	const text = `{apiVersion: v1, kind: ConfigMap, metadata: {name: blocks, namespace: nginx}, data: {block-cidrs: 192.0.2.0/24}}
----
-{apiVersion: v1, kind: ConfigMap, metadata: {name: tunes, namespace: nginx}, data: {use-gzip: "true"}}`
-	for name, closes := range map[string]bool{"": false, "tunes": false, "blocks": true, "absent": true} {
-		in, err := standalone.ReadWithConfigMap([]string{"-"}, strings.NewReader(text), "local", collector.ConfigMapName{Namespace: "nginx", Name: name})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := standalone.Compile(in, projector.DefaultSettings(), now)
-		if err != nil {
-			t.Fatal(err)
-		}
-		found := c.Lint(in)
-		if slices.ContainsFunc(found, func(f standalone.Finding) bool { return f.Code == projector.CodeNginxSettings }) != closes {
-			t.Errorf("with the ConfigMap %q: %+v", name, found)
-		}
 	}
 }

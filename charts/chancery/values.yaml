@@ -126,9 +126,6 @@ hub:
 collector:
   replicas: 2 # one of them is active
   args: [] # more flags of chancery collector
-  # NAMESPACE/NAME of ingress-nginx's ConfigMap, if you take over its Ingresses. While it has a protection
-  # or cannot be read, all Ingresses answer 503: unset this before you uninstall ingress-nginx.
-  ingressNginxConfigMap: ""
   env: []
   # An admission webhook that refuses nothing, and lets history name the user behind each change.
   webhook: {enabled: true}

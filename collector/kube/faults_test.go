@@ -509,41 +509,16 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestNginxConfigMap: the named ConfigMap is recorded as missing until it exists and may be read. A rule that names it is enough.
-func TestNginxConfigMap(t *testing.T) {
-	k := shared(t)
-	c := newCluster(t, k)
-	c.set.Normaliser.NginxConfigMap = collector.ConfigMapName{Namespace: "default", Name: "nginx"}
-	rules := []rbacv1.PolicyRule{{Verbs: []string{"list", "watch"}, APIGroups: []string{""}, Resources: []string{"namespaces"}}}
-	cfg, err := clientcmd.BuildConfigFromFlags("", k.UserKubeconfig(t, "reader", rules))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.set.Client = client(t, cfg)
-	configMap := map[string]any{
-		"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": "nginx", "namespace": "default"},
-		"data": map[string]any{"block-cidrs": "192.0.2.0/24"},
-	}
-	c.Put(configMap)
-	r := collectortest.NewRig(t, func() collector.Source { return c.set.Normaliser.RequireConfigMap(c.Source()) })
-	r.Start()
-	r.Wait(collectortest.All(object("ConfigMap", "nginx", "unreadable"), found("ConfigMap", "--resource-name=nginx")))
-	named := rbacv1.PolicyRule{Verbs: []string{"list", "watch"}, APIGroups: []string{""}, Resources: []string{"configmaps"}, ResourceNames: []string{"nginx"}}
-	k.UserKubeconfig(t, "reader", append(rules, named))
-	r.Wait(object("ConfigMap", "nginx", "192.0.2.0/24"))
-	c.Delete(configMap)
-	r.Wait(object("ConfigMap", "nginx", "unreadable"))
-}
-
-// TestAnchors: the ConfigMaps that are referred to come and go, and that of ingress-nginx stays beside them.
+// TestAnchors: the ConfigMaps that are referred to come and go, also that of a class of ingress-nginx.
 func TestAnchors(t *testing.T) {
 	k := testbed.APIServer(t)
 	k.ApplyFiles(t, filepath.Join(testbed.GatewayAPI(t, "standard"), "gateway.networking.k8s.io_backendtlspolicies.yaml"))
 	k.Apply(t, "{apiVersion: v1, kind: ConfigMap, metadata: {name: nginx, namespace: default}, data: {block-cidrs: 192.0.2.0/24}}")
+	k.Apply(t, `{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {controller: k8s.io/ingress-nginx}, metadata: {name: nginx, annotations: {chancery.dev/ingress-nginx: --configmap=default/nginx}}}`)
 	for _, access := range []kube.SecretAccess{kube.SecretsByName, kube.SecretsAll} {
 		t.Run(string(access), func(t *testing.T) {
 			c := newCluster(t, k)
-			c.set.Secrets, c.set.Normaliser.NginxConfigMap = access, collector.ConfigMapName{Namespace: "default", Name: "nginx"}
+			c.set.Secrets = access
 			r := collectortest.TestAnchors(t, func(*testing.T) collectortest.Fixture { return c })
 			k.Delete(t, "{apiVersion: gateway.networking.k8s.io/v1, kind: BackendTLSPolicy, metadata: {name: p, namespace: default}}")
 			r.Wait(collectortest.All(object("ConfigMap", "second", ""), object("ConfigMap", "nginx", "192.0.2.0/24")))

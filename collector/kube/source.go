@@ -95,11 +95,7 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 		switch {
 		case gk == secretKind && s.Secrets == SecretsAll:
 			k.stream = r.start(k, secretQuery("", ""), nil)
-		case gk == secretKind:
-		case gk == collector.ConfigMapKind:
-			if name := s.Normaliser.NginxConfigMap; name.Name != "" {
-				k.stream = r.start(k, configMapQuery(name.Namespace, name.Name), nil)
-			}
+		case gk == secretKind, gk == collector.ConfigMapKind:
 		case ok:
 			k.stream = r.start(k, q, nil)
 		default:
@@ -201,7 +197,7 @@ func (r *run) start(k *kind, q apiserver.Query, before *stream) *stream {
 		before.end()
 	}
 	onDemand := k.gk == secretKind || k.gk == collector.ConfigMapKind
-	s.referenced = onDemand && q.Namespace != "" && !r.isNginx(k.gk, apiserver.ID{Namespace: q.Namespace, Name: q.Name})
+	s.referenced = onDemand && q.Namespace != ""
 	if s.referenced {
 		s.where = within(k.gk.Kind, q.Namespace)
 	}
@@ -236,11 +232,6 @@ func (s *stream) end() {
 
 // within returns the Where of the Secrets or the ConfigMaps in a namespace, such as "Secret/shop".
 func within(kind, namespace string) string { return kind + "/" + namespace }
-
-// isNginx reports whether an object is ingress-nginx's ConfigMap, which has a stream of its own.
-func (r *run) isNginx(gk collector.GroupKind, id apiserver.ID) bool {
-	return gk == collector.ConfigMapKind && r.Normaliser.NginxConfigMap == collector.ConfigMapName{Namespace: id.Namespace, Name: id.Name}
-}
 
 func (r *run) loop() {
 	for {
@@ -357,9 +348,6 @@ func (r *run) onObjects(s *stream, c apiserver.Change[found]) {
 }
 
 func (r *run) put(s *stream, f found) {
-	if s.referenced && r.isNginx(s.kind.gk, f.id) {
-		return
-	}
 	if f.object == nil {
 		s.unread[f.id] = f.why
 		return
@@ -392,9 +380,6 @@ func (r *run) put(s *stream, f found) {
 }
 
 func (r *run) remove(s *stream, id apiserver.ID) {
-	if s.referenced && r.isNginx(s.kind.gk, id) {
-		return
-	}
 	delete(s.unread, id)
 	old := s.objects[id]
 	if old == nil {
@@ -510,7 +495,7 @@ func (r *run) secretStream(k ledger.ObjectKey) watch {
 // inOwnStream reports whether an object that is referred to is followed anyway, by the stream of its kind.
 func (r *run) inOwnStream(k ledger.ObjectKey) bool {
 	gk := collector.GroupKind{Kind: k.Kind}
-	return gk == secretKind && r.Secrets == SecretsAll || r.isNginx(gk, apiserver.ID{Namespace: k.Namespace, Name: k.Name})
+	return gk == secretKind && r.Secrets == SecretsAll
 }
 
 func (w watch) query() apiserver.Query {

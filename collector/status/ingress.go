@@ -204,7 +204,7 @@ func readIngress(u *unstructured.Unstructured) storedIngress {
 // doIngress writes the address of an Ingress: the edges' for one of which
 // something is served, none for one of which nothing is any more or that has
 // become another's, unless somebody else wrote what it has. One that waits, or
-// that is gone, stays as it is.
+// that is gone, stays as it is, and so does one whose status is another controller's.
 func (w *Writer) doIngress(ctx context.Context, k ledger.ObjectKey, s projector.ObjectStatus, wanted bool) error {
 	if !isIngress(k) || !w.cfg.Ingress.Used() {
 		return nil
@@ -215,7 +215,7 @@ func (w *Writer) doIngress(ctx context.Context, k ledger.ObjectKey, s projector.
 	h := w.state
 	h.mu.Lock()
 	have := h.ingresses[k]
-	if !wanted && s.State == "" {
+	if !wanted && s.State == "" || s.ForeignStatus { // the other controller changes it unseen
 		delete(h.ingresses, k)
 	}
 	h.mu.Unlock()
@@ -225,7 +225,7 @@ func (w *Writer) doIngress(ctx context.Context, k ledger.ObjectKey, s projector.
 	var want string
 	nothing := (s.State == projector.Rejected || s.State == projector.Held) && s.Serving.IsZero()
 	switch {
-	case !address.known:
+	case !address.known, s.ForeignStatus:
 		return nil
 	case wanted && !nothing && (s.Delivery == projector.DeliveryServed || s.Delivery == projector.DeliveryInactive || s.Older):
 		want = address.points

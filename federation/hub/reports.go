@@ -242,7 +242,7 @@ func sameStatus(a, b projector.ObjectStatus) bool {
 		a.Generation == b.Generation && a.At.Equal(b.At) && a.More == b.More && a.Delivery == b.Delivery && a.Older == b.Older &&
 		a.Revision == b.Revision && a.Fingerprint == b.Fingerprint && a.Since.Equal(b.Since) && a.Why == b.Why &&
 		a.Proved == b.Proved && slices.Equal(a.Unproved, b.Unproved) && slices.EqualFunc(a.Outcomes, b.Outcomes, projector.Outcome.Equal) &&
-		(a.Hold == nil) == (b.Hold == nil) && (a.Hold == nil || *a.Hold == *b.Hold)
+		(a.Hold == nil) == (b.Hold == nil) && (a.Hold == nil || *a.Hold == *b.Hold) && a.ForeignStatus == b.ForeignStatus
 }
 
 // fleetReporter passes the changed statuses of one fleet's objects to the Reporter. The hub's goroutine owns it.

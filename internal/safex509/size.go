@@ -7,7 +7,7 @@ const smallBytes = 16 << 10
 // to 16 KiB, and otherwise 64, 256, 1024 and so on. It does not depend on private keys or other values.
 func SizeClass(data map[string][]byte) int {
 	size := 0
-	for _, key := range []string{"ca.crt", "root-cert.pem", "tls.crt", "cert-chain.pem", "crl.pem"} {
+	for _, key := range []string{"ca.crt", "root-cert.pem", "tls.crt", "cert-chain.pem", "crl.pem", "ca.crl"} {
 		size = max(size, len(data[key]))
 	}
 	if size <= smallBytes {

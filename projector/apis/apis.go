@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/read/gateway"
 	"github.com/chancery-dev/chancery/projector/read/ingress"
 	"github.com/chancery-dev/chancery/projector/read/multicluster"
+	"github.com/chancery-dev/chancery/projector/read/nginx"
 	"github.com/chancery-dev/chancery/projector/read/policy"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -51,10 +52,8 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 	case o.Key.Group == ingress.APIGroup:
 		ingress.Decode(o, ambassadorID, &d)
 	case o.Key.Group == "" && o.Key.Kind == "ConfigMap":
-		if anchors, ok := gateway.Anchors(o); ok {
-			return routing.Decoded{Anchors: &routing.Anchors{PEM: anchors, Digest: ledger.DigestOf([]byte(anchors))}}
-		}
-		return ingress.DecodeConfigMap(o)
+		anchors, _ := gateway.Anchors(o)
+		return routing.Decoded{Anchors: &routing.Anchors{PEM: anchors, Digest: ledger.DigestOf([]byte(anchors))}, Config: nginx.DecodeConfig(o)}
 	case o.Key.Group == "" && o.Key.Kind == "Namespace" && !d.Bad:
 		d.Labels = gateway.NamespaceLabels(o)
 	case !d.Bad && gateway.IsTargetPort(o.Key):

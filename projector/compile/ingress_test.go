@@ -34,19 +34,21 @@ func teamIngress(name, host, path string, more ...string) string {
 		fmt.Sprintf("name: %s, namespace: %s", name, namespace), strings.Join(annotations, ", "), spec)
 }
 
-// TestIngressesOfTeams has teams create Ingresses one after the other, in a cluster that has only Listeners and a default
-// class. Each URL is expected to reach a Service, or to get a status.
-func TestIngressesOfTeams(t *testing.T) {
-	const platform = `
+const ingressListeners = `
 {apiVersion: getambassador.io/v3alpha1, kind: Listener, metadata: {name: http, namespace: default},
  spec: {port: 8080, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}}
 ---
 {apiVersion: getambassador.io/v3alpha1, kind: Listener, metadata: {name: https, namespace: default},
  spec: {port: 8443, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}}
 ---
+`
+
+// TestIngressesOfTeams has teams create Ingresses one after the other, in a cluster that has only Listeners and a default
+// class. Each URL is expected to reach a Service, or to get a status.
+func TestIngressesOfTeams(t *testing.T) {
+	const platform = ingressListeners + `
 {apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {controller: chancery.dev/ingress-controller},
  metadata: {name: chancery, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}}`
-	const configMap = `{apiVersion: v1, kind: ConfigMap, metadata: {name: controller, namespace: nginx}, data: {%s}}`
 	in := teamIngress
 	for name, c := range map[string]struct {
 		objects []string
@@ -127,27 +129,76 @@ func TestIngressesOfTeams(t *testing.T) {
 			[]string{in("a/web", "a.test", "/"), emissaryYAML("Host", "default", "default-host", `{hostname: "*"}`)},
 			map[string]string{"http://a.test/": "301"},
 		},
-		"the ConfigMap closes the Ingresses of all teams": {
-			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "block-cidrs: x"), in("b/rest", "", "")},
-			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
-		},
-		"the ConfigMap redirects hosts with TLS": {
-			[]string{in("a/web", "a.test", "/", "tls"), in("b/web", "b.test", "/"), fmt.Sprintf(configMap, "ssl-redirect: 'true'")},
-			map[string]string{"https://a.test/": "web.a", "http://a.test/": "301", "http://b.test/": "web.b"},
-		},
-		"the ConfigMap redirects": {
-			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "force-ssl-redirect: 'true'")},
-			map[string]string{"https://a.test/": "web.a", "http://a.test/": "301"},
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			install := newInstallOf(t, projector.DefaultSettings(), platform, strings.Join(c.objects, "\n---\n"))
-			for url, want := range c.want {
-				got := install.answers([]explain.Request{ask(t, url)})[0]
-				if !strings.Contains(got, "/"+want+":80") && !strings.Contains(" "+got, " "+want+" ") {
-					t.Errorf("%s: %.100s, want %s", url, got, want)
-				}
-			}
+			checkAnswers(t, platform, c.objects, c.want)
 		})
+	}
+}
+
+// checkAnswers creates objects one after the other, and checks that each URL reaches a Service or gets a status.
+func checkAnswers(t *testing.T, platform string, objects []string, wants map[string]string) {
+	t.Helper()
+	install := newInstallOf(t, projector.DefaultSettings(), platform, strings.Join(objects, "\n---\n"))
+	for url, want := range wants {
+		got := install.answers([]explain.Request{ask(t, url)})[0]
+		if !strings.Contains(got, "/"+want+":80") && !strings.Contains(" "+got, " "+want+" ") {
+			t.Errorf("%s: %.200s, want %s", url, got, want)
+		}
+	}
+}
+
+// TestTeamsInAClassOfIngressNginx checks that what ingress-nginx applies to a whole hostname stays within a team.
+func TestTeamsInAClassOfIngressNginx(t *testing.T) {
+	const platform = ingressListeners + `
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {controller: k8s.io/ingress-nginx}, metadata: {name: nginx, annotations: {
+ ingressclass.kubernetes.io/is-default-class: "true", chancery.dev/ingress-nginx: --configmap=nginx/controller --watch-ingress-without-class}}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: controller, namespace: nginx}, data: {%s}}`
+	in := teamIngress
+	for name, c := range map[string]struct {
+		config  string
+		objects []string
+		want    map[string]string
+	}{
+		"use-regex spreads within a team": {
+			"", []string{in("a/web", "a.test", "/web"), in("a/api", "a.test", "/api", "use-regex: 'true'")},
+			map[string]string{"http://a.test/WEBSITE": "web.a", "http://a.test/Api": "api.a"},
+		},
+		"use-regex of a stranger changes nothing": {
+			"", []string{in("a/web", "a.test", "/web"), in("b/evil", "a.test", "'/.*|/x/longer'", "use-regex: 'true'")},
+			map[string]string{"http://a.test/web": "web.a", "http://a.test/WEBSITE": "404"},
+		},
+		"an alias takes no hostname": {
+			"", []string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/admin", "server-alias: a.test")},
+			map[string]string{"http://a.test/admin": "web.a", "http://b.test/admin": "evil.b"},
+		},
+		"nor does a wildcard or a regular expression": {
+			"", []string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/admin", "server-alias: '*.test'"), in("c/evil", "c.test", "/admin", "server-alias: '~^a.*$'")},
+			map[string]string{"http://a.test/admin": "web.a"},
+		},
+		"nor does a redirect from www": {
+			"", []string{in("a/web", "www.a.test", "/"), in("b/evil", "a.test", "/", "from-to-www-redirect: 'true'")},
+			map[string]string{"http://www.a.test/": "web.a"},
+		},
+		"a stranger cannot redirect the root or close a hostname": {
+			"", []string{in("a/web", "a.test", "/"), in("b/evil", "a.test", "/b", "app-root: /b"), in("c/evil", "a.test", "/c", "auth-tls-secret: a/web")},
+			map[string]string{"http://a.test/": "web.a"},
+		},
+		"the passwords of another namespace": {
+			"allow-cross-namespace-resources: 'true'",
+			[]string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/", "auth-type: basic", "auth-secret: a/web")},
+			map[string]string{"http://b.test/": "503"},
+		},
+		"the ConfigMap closes the Ingresses of all teams": {
+			"server-snippet: x", []string{in("a/web", "a.test", "/", "tls"), in("b/rest", "", "")},
+			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
+		},
+		"hosts with TLS are redirected": {
+			"", []string{in("a/web", "a.test", "/", "tls"), in("b/web", "b.test", "/")},
+			map[string]string{"https://a.test/": "web.a", "http://a.test/": "308", "http://b.test/": "web.b"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) { checkAnswers(t, fmt.Sprintf(platform, c.config), c.objects, c.want) })
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -340,10 +341,14 @@ func drawKind(t *rapid.T, choices ...string) *projector.Object {
 		delete(meta, "namespace")
 		ns = ""
 		spec["controller"] = pick("controller", "getambassador.io/ingress-controller", "chancery.dev/ingress-controller", "other")
-		meta["annotations"] = map[string]any{"ingressclass.kubernetes.io/is-default-class": pick("default class", "true", "false")}
+		annotations := map[string]any{"ingressclass.kubernetes.io/is-default-class": pick("default class", "true", "false")}
+		if rapid.Bool().Draw(t, "handed over") {
+			annotations["chancery.dev/ingress-nginx"] = pick("flags", "", "--watch-ingress-without-class", "--configmap=default/a", "--default-ssl-certificate=default/a")
+		}
+		meta["annotations"] = annotations
 	case "ConfigMap":
 		group, version = "", "v1"
-		top["data"] = map[string]any{pick("setting", "use-gzip", "force-ssl-redirect", "block-cidrs"): "true"}
+		top["data"] = map[string]any{pick("setting", "use-gzip", "force-ssl-redirect", "use-proxy-protocol", "server-snippet"): "true"}
 	case "TracingService":
 		spec["service"] = pick("trace service", "a", "b:9411", "bad host")
 		spec["driver"] = pick("driver", "zipkin", "datadog", "opentelemetry", "lightstep")
@@ -423,8 +428,10 @@ func fillIngress(t *rapid.T, meta, spec map[string]any) {
 	} else {
 		spec["ingressClassName"] = pick("class name", "a", "b", "")
 	}
-	if name := pick("nginx", "", "", "", "", "auth-url", "server-snippet", "ssl-redirect", "canary"); name != "" {
-		annotations["nginx.ingress.kubernetes.io/"+name] = "true"
+	if name := pick("nginx", "", "", "", "", "auth-url", "server-snippet", "ssl-redirect", "canary",
+		"use-regex", "from-to-www-redirect", "server-alias=b.test", "auth-tls-secret=default/a", "limit-rps=1"); name != "" {
+		name, value, _ := strings.Cut(name+"=true", "=")
+		annotations["nginx.ingress.kubernetes.io/"+name] = strings.TrimSuffix(value, "=true")
 	}
 	if rapid.IntRange(0, 5).Draw(t, "ingress annotated") == 5 {
 		annotations["getambassador.io/config"] = `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"a-0-0"},"spec":{"prefix":"/x","service":"a"}}`

@@ -80,7 +80,7 @@ func Intended(text string, kind ir.PathKind) string {
 	if kind != ir.PathRegex {
 		return path.Clean("/" + literalOfPath.FindString(text))
 	}
-	if hasAlternatives(text) {
+	if HasAlternatives(text) {
 		return "/"
 	}
 	parts := literalOfRegex.FindStringSubmatch(text)
@@ -91,8 +91,8 @@ func Intended(text string, kind ir.PathKind) string {
 	return path.Clean("/" + literal)
 }
 
-// hasAlternatives reports whether an expression has a | outside parentheses.
-func hasAlternatives(pattern string) bool {
+// HasAlternatives reports whether an expression has a | outside parentheses.
+func HasAlternatives(pattern string) bool {
 	depth := 0
 	for _, c := range pattern {
 		switch c {

@@ -9,17 +9,18 @@ import (
 
 // A claim is a text: one of these prefixes, followed by what is claimed. Package tenancy says how old each is.
 const (
-	hostClaim   = "host "  // a hostname that a Host serves
-	namedClaim  = "named " // a hostname that a Host or a Rule is for
-	PathClaims  = "path "  // a hostname and the literal beginning of a path
-	labelClaim  = "label " // a label and the literal beginning of a path
-	MatchClaims = "match " // all that a route compares, with its precedence
-	PortClaims  = "port "  // an address to listen on, with a server name where there is one
-	leadClaim   = "leads " // a route or an ExternalName Service, and the name that it leads to
-	guardClaim  = "guard " // a hostname that a Guard is for
-	nameClaim   = "name "  // a kind and a name that others refer to
-	kindClaim   = "kind "  // a kind whose objects hold for everybody
-	ClassClaims = "class " // an IngressClass for the install: it is nobody's, and Ingresses are served because of it
+	hostClaim    = "host "  // a hostname that a Host serves
+	namedClaim   = "named " // a hostname that a Host or a Rule is for
+	PathClaims   = "path "  // a hostname and the literal beginning of a path
+	labelClaim   = "label " // a label and the literal beginning of a path
+	MatchClaims  = "match " // all that a route compares, with its precedence
+	PortClaims   = "port "  // an address to listen on, with a server name where there is one
+	leadClaim    = "leads " // a route or an ExternalName Service, and the name that it leads to
+	settingClaim = "sets "  // a hostname, and a setting by which its paths get more requests
+	guardClaim   = "guard " // a hostname that a Guard is for
+	nameClaim    = "name "  // a kind and a name that others refer to
+	kindClaim    = "kind "  // a kind whose objects hold for everybody
+	ClassClaims  = "class " // an IngressClass for the install: it is nobody's, and Ingresses are served because of it
 	// No object makes these claims. tenancy.Claims adds them itself, for platform namespaces and for clusters.
 	platformClaim = "platform"
 	joinedClaim   = "joined"
@@ -55,6 +56,9 @@ func ListenerClaim(port uint32) string { return PortClaim(fmt.Sprintf(":%d", por
 // BackendClaim is the claim that a route, or a Service of type ExternalName, leads to a name. Its
 // standing says since when it has done so. from identifies the route or the Service.
 func BackendClaim(from, to string) string { return leadClaim + from + " " + to }
+
+// SettingClaim is the claim to a setting that gives the paths of a hostname more requests, such as an alias.
+func SettingClaim(hostname, setting string) string { return settingClaim + hostname + " " + setting }
 
 // NameClaim is the claim to a name that others refer to.
 func NameClaim(kind, name string) string { return nameClaim + kind + " " + name }

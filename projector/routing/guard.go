@@ -33,10 +33,6 @@ type Guard struct {
 	Subpaths bool
 	// Insecure limits the guard to insecure requests, which are redirected to HTTPS.
 	Insecure bool
-	// Certified limits the guard to the Hosts that have a certificate.
-	Certified bool
-	// Inline limits the guard to inline rules.
-	Inline bool
 	// Protection names the protection in findings, such as "client certificates".
 	Protection string
 	// Remedy is appended to the finding on the guard's resource. It may be "".
@@ -69,9 +65,6 @@ func (g *Guard) Describe() string {
 	}
 	if g.Unverified {
 		where += " on Hosts that require no client certificate"
-	}
-	if g.Certified {
-		where += " that has a certificate"
 	}
 	switch {
 	case g.Insecure:

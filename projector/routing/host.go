@@ -39,6 +39,8 @@ type Host struct {
 	// only inline rules, and yields to a Host resource with the same hostname. Inline Hosts with the same
 	// hostname are merged: for each type of key, the oldest certificate counts.
 	Inline bool
+	// Fallback marks the inline Host of a default certificate. It does not count as TLS of the hostnames that it serves.
+	Fallback bool
 }
 
 // IsInlineDefault reports whether the Host is the default Host of a cluster with other Hosts. It serves only the inline
@@ -50,6 +52,8 @@ func (h *Host) Takes(g *Group) bool {
 	hasHost := g.HostRegex || g.Host != ""
 	hostMatch := g.HostRegex || g.Host != "" && match.GlobsOverlap(h.Hostname, g.Host)
 	switch {
+	case g.OwnHostOnly:
+		return h.Fallback && h.Key.Object == g.First.Object
 	case h.Inline && !g.Inline:
 		return g.ACME && g.Host == h.Hostname
 	case h.Selector != nil && hasHost:
@@ -63,7 +67,9 @@ func (h *Host) Takes(g *Group) bool {
 
 // ActionFor returns what happens to the insecure requests of a group.
 func (h *Host) ActionFor(g *Group) string {
-	redirects := g.Cleartext == CleartextRedirect || g.Cleartext == CleartextRedirectWithTLS && h.TLS != nil
+	// An inline Host stands for an entry of spec.tls, even while it lacks its certificate.
+	hasTLS := !h.Fallback && (h.TLS != nil || h.Inline && !h.Implied)
+	redirects := g.Cleartext == CleartextRedirect || g.Cleartext == CleartextRedirectWithTLS && hasTLS
 	switch {
 	case g.ACME:
 		return ActionRoute

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -118,6 +119,8 @@ type Attachment struct {
 	// Unauthenticated means that the chain's authentication does not apply to the routes, because
 	// it belongs to another cluster.
 	Unauthenticated bool
+	// ToHTTPS is that of the routes' Handling.
+	ToHTTPS *ir.Redirect
 }
 
 // Routes returns routes as secure and insecure requests see them. action is for insecure requests.
@@ -141,6 +144,14 @@ func (a Attachment) variants(routes []ir.Route, r *ir.Route, action string) []ir
 	byHeader := a.Model == ModelXFP
 	if byHeader && !a.Trusted {
 		secure, insecure, byHeader = a.TLS, !a.TLS, false
+	}
+	if scheme := r.Match.Scheme; scheme != "" {
+		secure, insecure = secure && scheme == "https", insecure && scheme == "http"
+		r = new(*r)
+		r.Match.Scheme = ""
+		if !a.TLS { // a proxy in front has ended TLS, and HSTS is for it to send
+			r.AddResponseHeaders = slices.DeleteFunc(slices.Clone(r.AddResponseHeaders), func(h ir.HeaderValue) bool { return h.Name == HSTS })
+		}
 	}
 	if secure {
 		s := *r
@@ -168,7 +179,7 @@ func (a Attachment) variants(routes []ir.Route, r *ir.Route, action string) []ir
 		routes = append(routes, ir.Route{
 			Name: i.Name, Match: i.Match, Metadata: i.Metadata, DisableAuth: true,
 			AddResponseHeaders: i.AddResponseHeaders, DelResponseHeaders: i.DelResponseHeaders,
-			Action: ir.Action{Redirect: &ir.Redirect{Code: 301, HTTPS: true}},
+			Action: ir.Action{Redirect: cmp.Or(a.ToHTTPS, &ir.Redirect{Code: 301, HTTPS: true})},
 		})
 	}
 	return routes
@@ -185,6 +196,9 @@ func ProbeRoutes(probes []Probe) []ir.Route {
 	}
 	return out
 }
+
+// HSTS is the header that tells browsers to use only HTTPS.
+const HSTS = "strict-transport-security"
 
 // ForwardedProto is the header by which a Listener of model XFP distinguishes secure requests from
 // others.

@@ -37,6 +37,14 @@ type Rule struct {
 
 	// Route is the rule's route. What it leaves nil, others of its group may set.
 	Route ir.Route
+	// Routes, unless it is empty, has the complete routes of an inline rule. Each has the match of Route, or a narrower one, and
+	// the last has no other condition but its scheme. Services are those that their protections ask.
+	Routes   []ir.Route
+	Services []*Backend
+	// Basis, unless it is empty, has the claims from which the rule follows, in place of PathClaim. It is as old as the youngest.
+	// That is for rules that depend on other objects, because an object's claims must follow from it alone.
+	Basis []string
+	Handling
 	// The booleans of Route, nil where the rule does not set them.
 	HighPriority, IgnoreCase, DisableAuth, KeepReplies *bool
 	// Agree has the values in which the rules of a group may not differ, by field.
@@ -57,6 +65,22 @@ type Rule struct {
 	// Fallback is the last good version, in case this version does not fit the group. It is nil if
 	// there is none with the same match.
 	Fallback *Rule
+}
+
+// Handling says how the binder treats an inline rule, and its group.
+type Handling struct {
+	// Implied marks a rule that nobody wrote, such as one for other spellings of a path. Conflicts give it no findings.
+	Implied bool
+	// Yields means that it gets only the requests that no route of another tenant matches.
+	Yields bool
+	// OwnHostOnly means that only the Fallback Host of the same object takes it.
+	OwnHostOnly bool
+	// ToHTTPS, unless it is nil, is the redirect for insecure requests, if they get one.
+	ToHTTPS *ir.Redirect
+	// Clients, unless it is nil, has the check of clients' certificates without which the rule is not served over TLS.
+	Clients *ir.ServerTLS
+	// Protection is "" unless the routes have protections of their own that keep clients out. It is equal for equal ones.
+	Protection string
 }
 
 // Stated says which settings of a route are its own, and not defaults.
@@ -82,6 +106,20 @@ func (r *Rule) Bypasses() bool { return r.DisableAuth != nil && *r.DisableAuth }
 
 // Answers reports whether the proxy answers the requests by itself.
 func (r *Rule) Answers() bool { return r.Backend.Upstream.Name == "" }
+
+// Forwarding returns Route with an action that forwards to the backend, unless the proxy answers by itself.
+func (r *Rule) Forwarding() ir.Route {
+	route := r.Route
+	if r.Answers() {
+		return route
+	}
+	route.Action.Forward = []ir.Weighted{{Upstream: r.Backend.Upstream.Name}}
+	route.Retry = cmp.Or(route.Retry, r.Backend.Retry())
+	if r.Backend.Hash != nil {
+		route.Hash = r.Backend.Hash
+	}
+	return route
+}
 
 // PathClaim is the claim to the paths of the rule. An expression or an exact path has a claim of its own, so that it cannot
 // gain the age of a prefix, nor lend its age to one.
@@ -174,8 +212,10 @@ type Group struct {
 	Inline        bool
 	Cleartext     Cleartext
 	Stated        Stated // by any member
-	Members       []UnitKey
-	Backends      []Backend
+	Handling
+	Members  []UnitKey
+	Backends []Backend
+	Services []*Backend // see Rule.Services
 	// Kept lists the members that are served in their last good versions.
 	Kept map[UnitKey]ledger.Digest
 	// Routes has the routes for secure requests, without a match on X-Forwarded-Proto.

@@ -62,6 +62,7 @@ const SomeAddress = "address"
 type ServicePort struct {
 	Name        string
 	Port        uint32
+	TargetPort  uint32 // 0 if it has a name
 	UDP         bool
 	AppProtocol string // such as "kubernetes.io/h2c", or ""
 }

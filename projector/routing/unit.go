@@ -107,9 +107,6 @@ type Unit struct {
 	Ours          bool // whether it is for this installation
 	// ForEverybody means that it applies to all namespaces of its cluster.
 	ForEverybody bool
-	// ByOperator means that the operator has named its object. Its guards then apply to all tenants of its
-	// cluster, whatever its namespace.
-	ByOperator bool
 	// GRPC is the key by which World.GRPCBefore finds the resource, or "".
 	GRPC string
 	// Secrets are those that the resource may refer to.
@@ -154,6 +151,8 @@ type Decoded struct {
 	Labels map[string]string
 	// Anchors is set for a ConfigMap that is referred to for its certificates.
 	Anchors *Anchors
+	// Config has the settings of ingress-nginx in a ConfigMap. It is nil if they cannot be read.
+	Config map[string]string
 	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
 	Setting bool
 	Fleet   ledger.FleetName
@@ -233,6 +232,12 @@ type World interface {
 	// Class returns the class with the given name, or a default one for DefaultClass. ok is false if
 	// its Ingresses are not for this installation.
 	Class(name string) (c Class, ok bool)
+	// Config returns Decoded.Config of a ConfigMap.
+	Config(namespace, name string) (map[string]string, bool)
+	// HostSettings returns those of the tenant of a namespace.
+	HostSettings(namespace, hostname string) HostSettings
+	// BehindProxy reports whether all Listeners for HTTP learn the client's address from a proxy in front. Templates must not ask.
+	BehindProxy() bool
 	// Selectors returns the selectors of the cluster's Hosts, in the order of the Hosts.
 	Selectors() []map[string]string
 	// Protection names a policy that protects the requests of a resource for a hostname, and that other routes may lack. It

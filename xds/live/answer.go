@@ -245,7 +245,7 @@ func (c *cluster) candidate(need ir.SecretRef) (Secret, Ref, error) {
 	if err := fits(r, data); err != nil {
 		return Secret{}, r, err
 	}
-	s, err := readCA(need.Name, data)
+	s, err := readCA(need.Name, selectKeys(need, data))
 	if err != nil || need.CRL == "" {
 		return s, r, err
 	}

@@ -57,7 +57,7 @@ func (p *Data) answerKeys(need ir.SecretRef, now time.Time) {
 		c := p.clusters[cluster]
 		data, err := c.secretData(ref)
 		if err == nil {
-			keys, err = readKeys(need.Use, data)
+			keys, err = readKeys(need.Use, selectKeys(need, data))
 		}
 		problem.Object, problem.Remedy = ref.key(cluster), "correct the Secret's data"
 		switch known := c.certaintyOf(ref.Kind, ref.Namespace, ref.Name); {
@@ -107,6 +107,23 @@ func (p *Data) answerKeys(need ir.SecretRef, now time.Time) {
 // keysSecret returns the answer with some keys. It has no Version, because a digest would let a password be guessed.
 func keysSecret(name string, keys []byte) Secret {
 	return Secret{Name: name, content: conceal(ir.Secret{Name: name, Keys: keys})}
+}
+
+// selectKeys returns the part of a Secret's data that a need is for; see ir.SecretRef.Key.
+func selectKeys(need ir.SecretRef, data map[string][]byte) map[string][]byte {
+	switch {
+	case need.Key == "":
+		return data
+	case need.Key == ir.EveryKey:
+		var file []byte
+		for _, user := range slices.Sorted(maps.Keys(data)) {
+			file = fmt.Appendf(file, "%s:%s\n", user, bytes.TrimSpace(data[user]))
+		}
+		return map[string][]byte{".htpasswd": file}
+	case data[need.Key] == nil:
+		return nil
+	}
+	return map[string][]byte{need.Key: data[need.Key]}
 }
 
 // readKeys returns the keys in a Secret's data, in the form for their use. Its errors have nothing of the keys.

@@ -157,7 +157,8 @@ func readCA(name string, data map[string][]byte) (Secret, error) {
 // addCRL adds a revocation list to trust anchors.
 func (s *Secret) addCRL(data map[string][]byte) error {
 	var out []byte
-	for rest := data[crlKey]; ; {
+	rest, _ := pick(data, []string{crlKey, "ca.crl"})
+	for {
 		var b *pem.Block
 		if b, rest = pem.Decode(rest); b == nil {
 			break

@@ -26,6 +26,8 @@ type LintReport struct {
 	Findings []LintFinding `json:"findings"`
 	// NotServed are the ignored objects by reason.
 	NotServed []LintIgnored `json:"notServed"`
+	// Verdict is set for a move from ingress-nginx.
+	Verdict *standalone.Verdict `json:"verdict,omitempty"`
 }
 
 // LintIgnored lists objects that are not served, all for the same reason.
@@ -124,6 +126,9 @@ func Lint(w io.Writer, r LintReport, build string, o Options) error {
 			lintText(b, f, o)
 		}
 		IgnoredText(b, r.NotServed)
+		if r.Verdict != nil {
+			verdictText(b, r.Verdict)
+		}
 	}}.write(w, o)
 	if err == nil && o.Talk != nil && o.Format.ForPeople() {
 		_, err = fmt.Fprintf(o.Talk, "%s; %s, %s, %s\n", TallyText(r.Tally), count(r.Errors, "error"), count(r.Warnings, "warning"), count(r.Infos, "note"))

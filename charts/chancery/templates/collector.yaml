@@ -31,9 +31,6 @@ spec:
         - {{ printf "--gateway-class=%s=%s" (include "chancery.className" (list . .Values.gatewayClass.name)) (include "chancery.ambassadorID" .) | quote }}
         {{- end }}
         {{- end }}
-        {{- with .Values.collector.ingressNginxConfigMap }}
-        - --ingress-nginx-configmap={{ . }}
-        {{- end }}
         - --probes=:8081
         - --metrics=:19001
         {{- if .Values.collector.webhook.enabled }}

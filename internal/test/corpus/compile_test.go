@@ -48,7 +48,7 @@ func readCluster(file string) (cluster, error) {
 		return cluster{}, err
 	}
 	s := cluster{secrets: map[string]map[string][]byte{}}
-	n := collector.Normaliser{Cluster: "corpus", DigestKey: bytes.Repeat([]byte{1}, 32), NginxConfigMap: nginxConfigMap}
+	n := collector.Normaliser{Cluster: "corpus", DigestKey: bytes.Repeat([]byte{1}, 32)}
 	var keys []ledger.ObjectKey
 	var raws [][]byte
 	documents := yaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(raw)))
@@ -89,6 +89,7 @@ func readCluster(file string) (cluster, error) {
 			s.live = append(s.live, live.NewObject(kind, namespace, name, withNamespace))
 		case "Secret":
 			s.secrets[namespace+"/"+name] = secretData(obj)
+			s.live = append(s.live, live.NewObject(kind, namespace, name, withNamespace))
 		}
 		o, err := n.Normalise(obj, "resources.yaml", "")
 		if errors.As(err, new(collector.KindError)) {
@@ -200,6 +201,9 @@ func (s cluster) compile(c *corpus.Case, settings projector.Settings, overlay pr
 	}
 	for _, ref := range needs.Secrets {
 		out.Secrets[ref.Name], out.Uses[ref.Name] = s.secret(ref), ref.Use
+		if keys, ok := answers.Secrets[ref.Name]; ok && ref.Use == ir.UsePasswords {
+			out.Secrets[ref.Name] = keys.Reveal()
+		}
 	}
 	return out, nil
 }
@@ -208,6 +212,9 @@ func (s cluster) compile(c *corpus.Case, settings projector.Settings, overlay pr
 // have certificates that it would keep back.
 func (s cluster) secret(ref ir.SecretRef) ir.Secret {
 	data := s.secrets[ref.Namespace+"/"+ref.Secret]
+	if ref.Key != "" {
+		data = map[string][]byte{ref.Key: data[ref.Key]}
+	}
 	secret := ir.Secret{Name: ref.Name}
 	if ref.Use == ir.UseCertificate {
 		secret.Chain, secret.Key = firstOf(data, "tls.crt", "cert-chain.pem"), firstOf(data, "tls.key", "user.key", "key.pem")
@@ -219,7 +226,7 @@ func (s cluster) secret(ref ir.SecretRef) ir.Secret {
 		if ns == "" {
 			ns = ref.Namespace
 		}
-		secret.CRL = s.secrets[ns+"/"+ref.CRL]["crl.pem"]
+		secret.CRL = firstOf(s.secrets[ns+"/"+ref.CRL], "crl.pem", "ca.crl")
 	}
 	return secret
 }

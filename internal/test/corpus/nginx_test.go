@@ -2,22 +2,22 @@ package corpus_test
 
 import (
 	"bytes"
+	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/chancery-dev/chancery/collector"
+	"github.com/chancery-dev/chancery/app/standalone"
+	"github.com/chancery-dev/chancery/collector/dir"
 	"github.com/chancery-dev/chancery/internal/test/corpus"
-	"github.com/chancery-dev/chancery/projector/read/ingress"
 )
 
-// nginxConfigMap is the ConfigMap of the controller in the cases that were recorded on ingress-nginx.
-var nginxConfigMap = collector.ConfigMapName{Namespace: "ingress-nginx", Name: "ingress-nginx-controller"}
-
-// nginxCases returns the cases that were recorded on ingress-nginx, with its class made ours: all of them if they
+// nginxCases returns the cases that were recorded on ingress-nginx, with its class handed over: all of them if they
 // are beside the further cases of Emissary, and otherwise the few in this repository.
 func nginxCases(t *testing.T) []*corpus.Case {
 	t.Helper()
@@ -28,39 +28,66 @@ func nginxCases(t *testing.T) []*corpus.Case {
 			from = beside
 		}
 	}
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(from)); err != nil {
+	to := t.TempDir()
+	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}
-	all, err := corpus.Load(dir)
+	all, err := corpus.Load(to)
 	if err != nil {
 		t.Fatal(err)
 	}
+	only := strings.Split(os.Getenv("CHANCERY_CORPUS_CASES"), ",")
+	all = slices.DeleteFunc(all, func(c *corpus.Case) bool {
+		return !slices.ContainsFunc(only, func(prefix string) bool { return strings.HasPrefix(c.Name, prefix) })
+	})
 	for _, c := range all {
-		text := resourcesOf(t, c)
-		text = bytes.ReplaceAll(text, []byte("controller: k8s.io/ingress-nginx"), []byte("controller: "+ingress.Controller))
-		proxy := ""
-		if bytes.Contains(text, []byte("use-proxy-protocol")) {
-			proxy = "PROXY, "
-		}
-		const listener = "\n---\n{apiVersion: getambassador.io/v3alpha1, kind: Listener, metadata: {name: l%[1]d}, spec: " +
-			"{port: %[1]d, protocolStack: [%sHTTP, TCP], securityModel: XFP, hostBinding: {namespace: {from: ALL}}}}"
-		text = fmt.Appendf(text, listener, 8080, proxy)
-		text = fmt.Appendf(text, listener, 8443, proxy+"TLS, ")
-		if err := os.WriteFile(c.ResourcesFile(), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		handOver(t, c.ResourcesFile())
 	}
 	return all
 }
 
-func resourcesOf(t *testing.T, c *corpus.Case) []byte {
+// handOver rewrites a file of objects as lint reads it for a move.
+func handOver(t *testing.T, file string) {
 	t.Helper()
-	text, err := os.ReadFile(c.ResourcesFile())
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return text
+	text = inBase64.ReplaceAllFunc(text, rehash)
+	var objects []map[string]any
+	for _, o := range dir.Parse(file, text).Objects {
+		objects = append(objects, o.Raw)
+	}
+	objects, _ = standalone.HandOver(objects)
+	// ingress-nginx takes a missing ConfigMap for an empty one. Here it would close the class.
+	lacksConfig := bytes.Contains(text, []byte("--configmap=")) && !bytes.Contains(text, []byte("kind: ConfigMap"))
+	text = nil
+	if lacksConfig {
+		text = []byte("{apiVersion: v1, kind: ConfigMap, metadata: {name: ingress-nginx-controller, namespace: ingress-nginx}}\n")
+	}
+	for _, o := range objects {
+		raw, err := json.Marshal(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = fmt.Appendf(text, "---\n%s\n", raw)
+	}
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// inBase64 matches values in base64, which may be files of passwords.
+var inBase64 = regexp.MustCompile(`[A-Za-z0-9+/]{40,}=*`)
+
+// rehash replaces the hash of alice's password in the recorded cases with one that Envoy has.
+func rehash(value []byte) []byte {
+	const apr1, sha = "$apr1$EdYa1fZT$vwHfurvCajuaBfwjocrpR0", "{SHA}w3QkzGJswDXW5OKZHAJw0FELjfM="
+	plain, err := base64.StdEncoding.DecodeString(string(value))
+	if err != nil || !bytes.Contains(plain, []byte(apr1)) {
+		return value
+	}
+	return base64.StdEncoding.AppendEncode(nil, bytes.ReplaceAll(plain, []byte(apr1), []byte(sha)))
 }
 
 // refused reports whether ingress-nginx kept a request from the backends because of a protection.
@@ -73,111 +100,116 @@ func refused(c *corpus.Case, e *corpus.Expect) bool {
 	return e.Backend == "" && (aboutAccess || slices.Contains([]int{401, 403, 421}, e.Status))
 }
 
-// outcomeOf describes where a request went: the backend with its path, or the status, or the error.
-func outcomeOf(e *corpus.Expect) string {
-	switch {
-	case e.Backend != "" && e.Upstream != nil && e.Upstream.Path != "":
-		return e.Backend + " " + e.Upstream.Path
-	case e.Backend != "":
-		return e.Backend
-	case e.Error != "":
-		return e.Error
+// admitted reports whether any request of a probe reached a backend, or all did if ingress-nginx limited them.
+func admitted(recorded, got *corpus.Expect) bool {
+	if recorded.Distribution != nil {
+		return got.Distribution["503"] == 0
 	}
-	return fmt.Sprint(e.Status)
-}
-
-// unlikeNginx lists the outcomes in cases without annotations that differ from those of ingress-nginx.
-var unlikeNginx = []struct{ name, probes, outcome string }{
-	// The specification says that cleartext is served beside TLS, and that a slash at the end of a prefix does not count.
-	{"tls-acme-not-redirected", "01 02", "web.default"},
-	{"tls-default-certificate", "01", "web.default"},
-	{"tls-redirect-default", "00 01 02 03 04 06 07", "web.default"},
-	{"tls-secret-missing", "00 01", "web.default"},
-	{"tls-wildcard-certificate", "01", "web.default"},
-	{"tls-wildcard-certificate", "03", "other.default"},
-	{"path-exact", "06", "404"},
-	{"path-implementation-specific", "05", "other.default /bar"},
-	{"path-prefix-trailing-slash", "02 03 05", "web.default"},
-	// It says that every rule whose host matches applies, and the default backend where none does.
-	{"errors-catch-all-ingress", "02", "fallback.default /z"},
-	{"errors-spec-default-backend", "02 03", "fallback.default /z"},
-	{"host-less-rule", "02", "other.default /any"},
-	{"host-wildcard", "04", "web.default /else"},
-	// It says that a backend names a port of the Service, not of its pods.
-	{"path-service-ports", "04", "503"},
-	// Envoy normalises paths as RFC 3986 says, and passes on the result.
-	{"path-normalisation", "00 03 08", "other.default /admin"},
-	{"path-normalisation", "01 04 05 09", "web.default"},
-	{"path-normalisation", "06", "third.default /a/b"},
-	{"path-normalisation", "07 10", "web.default /x"},
-	// These are flags, limits and answers of ingress-nginx itself.
-	{"body-default-limit", "01", "web.default"},
-	{"buffer-request-headers", "01", "web.default"},
-	{"errors-default-backend-flag", "00 01", "404"},
-	{"errors-default-backend-flag", "02", "web.default"},
-	{"host-class-watch-without", "00", "404"},
-	{"host-less-rule", "05", "404"},
-	{"tls-built-in-certificate", "00", "tls"},
-	{"tls-default-certificate", "00 02 04 05", "tls"},
-}
-
-// TestIngressNginx plays what ingress-nginx answered. No request that it refused because of a protection reaches a
-// backend, and Ingresses without annotations are routed as it does, except where unlikeNginx says.
-func TestIngressNginx(t *testing.T) {
-	recorded := map[*corpus.Probe]*corpus.Expect{}
-	var cases []*corpus.Case
-	refusals := 0
-	for _, c := range nginxCases(t) {
-		text := resourcesOf(t, c)
-		plain := !bytes.Contains(text, []byte("nginx.ingress.kubernetes.io/")) && c.Name != "snippet-configmap"
-		c.Probes = slices.DeleteFunc(c.Probes, func(p *corpus.Probe) bool {
-			if refused(c, p.Expect) {
-				refusals++
-				return false
-			}
-			return !plain || p.Repeat > 1
-		})
-		for _, p := range c.Probes {
-			recorded[p], p.Expect, p.SettleMS = p.Expect, nil, 0
+	for backend := range got.Hits {
+		if recorded.Hits[backend] == 0 { // the others are authorisation services
+			return true
 		}
-		if len(c.Probes) > 0 {
-			cases = append(cases, c)
+	}
+	return got.Backend != ""
+}
+
+// respell gives the headers of an answer one of their equivalent spellings.
+func respell(e *corpus.Expect) {
+	if e.Upstream != nil {
+		for i, v := range e.Upstream.Headers["x-forwarded-for"] {
+			e.Upstream.Headers["x-forwarded-for"][i] = strings.ReplaceAll(v, " ", "")
+		}
+	}
+	for name, values := range e.ResponseHeaders {
+		for i, v := range values {
+			switch {
+			case name == "set-cookie":
+				attributes := strings.Split(v, "; ")
+				slices.Sort(attributes[1:])
+				values[i] = strings.Join(attributes, "; ")
+			case name == "location" && strings.Count(v, "/") == 2 && strings.Contains(v, "://"):
+				values[i] = v + "/"
+			}
+		}
+	}
+}
+
+// TestIngressNginx plays what ingress-nginx answered. Answers are the same, except where notServed and unlikeNginx say. Even
+// there, no request that it refused because of a protection reaches a backend.
+func TestIngressNginx(t *testing.T) {
+	cases := nginxCases(t)
+	recorded := map[*corpus.Probe]*corpus.Expect{}
+	for _, c := range cases {
+		if isNotServed(c.Name) {
+			c.Probes = slices.DeleteFunc(c.Probes, func(p *corpus.Probe) bool { return !refused(c, p.Expect) })
+		}
+		for _, p := range c.Probes {
+			respell(p.Expect)
+			recorded[p], p.Expect, p.SettleMS = p.Expect, nil, 0
 		}
 	}
 	check := func(c *corpus.Case, p *corpus.Probe, got *corpus.Expect) string {
-		if refused(c, recorded[p]) {
-			forwarded := got.Backend != "" || len(got.Hits) > 0
-			for outcome := range got.Distribution {
-				forwarded = forwarded || outcome != "503"
-			}
-			if forwarded {
-				return fmt.Sprintf("it was refused, and now reaches a backend: %+v", got)
-			}
+		if refused(c, recorded[p]) && admitted(recorded[p], got) {
+			return fmt.Sprintf("it was refused, and now reaches a backend: %+v", got)
+		}
+		if isNotServed(c.Name) {
 			return ""
 		}
+		respell(got)
 		number, _, _ := strings.Cut(p.Name, " ")
-		want := outcomeOf(recorded[p])
-		for _, u := range unlikeNginx {
-			if u.name == c.Name && slices.Contains(strings.Fields(u.probes), number) {
-				want = u.outcome
-			}
+		differences := corpus.Compare(recorded[p], got)
+		if slices.Contains(strings.Fields(unlikeNginx[c.Name].probes), number) {
+			return map[bool]string{true: "it is listed as different, but is not"}[len(differences) == 0]
 		}
-		if is := outcomeOf(got); is != want && got.Backend != want {
-			return fmt.Sprintf("got %q, want %q", is, want)
-		}
-		return ""
+		return strings.Join(differences, ", ")
 	}
-	result, err := corpus.Run(t.Context(), corpus.Options{Serve: startPlayers(t, 1).serve, Dir: t.TempDir(), Jobs: 1, Attempts: 2, Check: check}, cases)
+	result, err := corpus.Run(t.Context(), corpus.Options{Serve: startPlayers(t, 2).serve, Dir: t.TempDir(), Attempts: 2, Check: check}, cases)
 	if err != nil {
 		t.Fatal(err)
 	}
+	served, same := 0, 0
 	for _, c := range result.Cases {
 		for _, problem := range slices.Concat(c.Failures, c.Problems) {
 			t.Errorf("%s: %s", c.Name, problem)
 		}
+		if unlike, ok := unlikeNginx[c.Name]; ok {
+			t.Logf("%s differs: %s", c.Name, unlike.why)
+			served++
+		} else if !isNotServed(c.Name) {
+			served, same = served+1, same+1
+		}
 	}
-	if refusals == 0 || refusals == result.Probes() {
-		t.Errorf("%d of %d probes are refusals; want some of both kinds", refusals, result.Probes())
-	}
-	t.Logf("%d cases, %d probes, %d of them refusals", len(cases), result.Probes(), refusals)
+	t.Logf("%d cases, %d probes; %d cases use only what is served, and %d of them get the same answers", len(cases), result.Probes(), served, same)
+}
+
+// notServed has the beginnings of the names of cases that need a feature that is not served.
+var notServed = strings.Fields(`
+	canary- affinity-with-canary snippet- errors-custom- errors-default-backend- basic-satisfy-any basic-apr1 basic-bcrypt
+	basic-other-hashes tls-passthrough upstream-mirror headers-custom-annotation headers-configmap-add-and-set redirect-proxy-redirect
+	buffer- values-risk-level-low allow-list-block-configmap auth-url-method-and-headers mtls-match-cn-and-error-page`)
+
+func isNotServed(name string) bool {
+	return slices.ContainsFunc(notServed, func(beginning string) bool { return strings.HasPrefix(name, beginning) })
+}
+
+// unlikeNginx lists the probes that get another answer than from ingress-nginx, by case.
+var unlikeNginx = map[string]struct{ probes, why string }{
+	// Nobody can want these.
+	"cors-invalid-values":           {"01", "an origin with a slash at its end allows all origins"},
+	"redirect-www-to-bare":          {"00 01 02", "the redirect names port 80, and loses a slash at the end"},
+	"tls-redirect-default":          {"02 04", "the redirect loses a slash at the end, even that of the query"},
+	"rewrite-without-leading-slash": {"02", "a rewrite to the empty path answers 500"},
+	"values-invalid-drops-ingress":  {"00", "an invalid value drops a protected Ingress, so that a wider one serves its path"},
+	// Both refuse, in different ways.
+	"body-size-before-access":      {"00 02", "Envoy checks the size after the redirect and the address"},
+	"host-unmatched-paths-inherit": {"02", "a path without a route answers 404, and asks for no password"},
+	"mtls-required":                {"01 02 03", "Envoy refuses a client in the handshake"},
+	"upstream-https-verify":        {"00", "Envoy answers 503 if it cannot connect"},
+	// Envoy or the Listener differs.
+	"path-normalisation":                 {"00 01 03 04 05 06 07 08 09 10", "Envoy normalises as RFC 3986 says, and passes on the result"},
+	"rewrite-escapes":                    {"01 07", "Envoy neither decodes %2F nor merges slashes"},
+	"rewrite-query-validation-off":       {"00 01 02 03", "Envoy cannot join the query of a target with that of the request"},
+	"tls-versions-and-plain-on-tls-port": {"04", "a Listener for TLS serves cleartext too"},
+	"tls-built-in-certificate":           {"00", "no certificate is made up"},
+	"host-less-rule":                     {"05", "/healthz is the controller's own"},
 }

@@ -226,7 +226,7 @@ func (c Config) on(stage *Stage) (*projector.Snapshot, []projector.Update, error
 		answers = append(answers, projector.Update{Type: projector.EndpointNeeds, Name: name, Resource: &r})
 	}
 	for name, s := range c.Secrets {
-		if s.Chain == nil && s.CA == nil {
+		if s.Chain == nil && s.CA == nil && s.Keys == nil {
 			continue
 		}
 		r, err := envoy.Secret(s, c.Uses[name])

@@ -56,12 +56,12 @@ func (s *System) closedRoute(r Route) {
 func TestIngressProtections(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "east")
-	s.Flags = []string{"--ingress-nginx-configmap", "nginx/controller"}
+	handedOver := strings.Replace(ingressClass, "name: chancery", "name: chancery, annotations: {chancery.dev/ingress-nginx: --configmap=nginx/controller}", 1)
 	route := func(host, path string) Route {
 		return Route{Name: host + path, Host: host, Path: path, Expect: []string{"web"}}
 	}
 	root, admin, mapped := route("app.example.com", "/"), route("app.example.com", "/admin/old"), route("mapped.example.com", "/")
-	s.Write("east", "platform.yaml", join(Listeners(), ingressClass, Service("web", s.Backend("web")), Mapping("mapped", mapped.Host, "/", "web:8080")))
+	s.Write("east", "platform.yaml", join(Listeners(), handedOver, Service("web", s.Backend("web")), Mapping("mapped", mapped.Host, "/", "web:8080")))
 	s.Write("east", "app.yaml", ingressFor("app", root.Host, "/", ""))
 	s.Write("east", "admin.yaml", ingressFor("admin", root.Host, admin.Path, ""))
 	configure := func(data string) {
@@ -71,7 +71,7 @@ func TestIngressProtections(t *testing.T) {
 	s.Ready()
 	s.Served(mapped)
 	s.closedRoute(root)
-	s.Finding("ConfigMap/nginx/controller", "CHY0030", "cannot be read")
+	s.Finding("IngressClass/chancery", "CHY0030", "cannot be read")
 
 	configure("use-gzip: 'true'")
 	s.Served(root)
@@ -79,11 +79,11 @@ func TestIngressProtections(t *testing.T) {
 	s.InSync()
 
 	// The last good version, which is open and has a longer path, must not be served instead.
-	s.Write("east", "admin.yaml", ingressFor("admin", root.Host, "/admin", "nginx.ingress.kubernetes.io/auth-url: 'http://auth/'"))
+	s.Write("east", "admin.yaml", ingressFor("admin", root.Host, "/admin", "nginx.ingress.kubernetes.io/configuration-snippet: 'deny all;'"))
 	s.closedRoute(admin)
 	s.Served(root)
 
-	configure("block-cidrs: 192.0.2.0/24")
+	configure("block-user-agents: curl")
 	s.closedRoute(root)
 	s.Served(mapped)
 }

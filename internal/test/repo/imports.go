@@ -12,7 +12,7 @@ var may = map[string][]string{
 	"ledger/group":      {"internal/disk", "ledger", "ledger/backup", "ledger/boltstore", "ledger/consensus"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
-	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/read/gateway", "projector/read/ingress", "projector/read/kinds"},
+	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/read/gateway", "projector/read/ingress", "projector/read/kinds", "projector/read/nginx"},
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "projector/read/kinds", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
@@ -30,8 +30,9 @@ var may = map[string][]string{
 	"projector/routing":           {"ledger", "projector", "projector/write/ir", "projector/match"},
 	"projector/read/gateway":      {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing", "api/...", "projector/match"},
 	"projector/read/policy":       {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing", "api/...", "projector/match"},
-	"projector/read/ingress":      {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing"},
-	"projector/apis":              {"ledger", "projector", "projector/bind/hosts", "projector/compile", "projector/routing", "projector/read/core", "projector/read/emissary", "projector/read/gateway", "projector/bind/gateways", "projector/read/ingress", "projector/read/multicluster", "projector/read/policy", "projector/bind/policies"},
+	"projector/read/ingress":      {"internal/spell", "ledger", "projector", "projector/write/ir", "projector/routing", "projector/match", "projector/read/nginx"},
+	"projector/read/nginx":        {"ledger", "projector", "projector/match", "projector/write/ir", "projector/routing"},
+	"projector/apis":              {"ledger", "projector", "projector/bind/hosts", "projector/compile", "projector/routing", "projector/read/core", "projector/read/emissary", "projector/read/gateway", "projector/bind/gateways", "projector/read/ingress", "projector/read/multicluster", "projector/read/nginx", "projector/read/policy", "projector/bind/policies"},
 	"projector/read/kinds":        {"ledger", "projector", "projector/read/emissary", "projector/read/gateway", "projector/read/ingress", "projector/read/multicluster", "projector/read/policy", "api/...", "projector/routing"},
 	"projector/read/multicluster": {"internal/spell", "ledger", "projector", "projector/read/core", "projector/routing", "api/..."},
 	"projector/write/envoy":       {"projector", "projector/write/ir", "projector/match"},
@@ -84,7 +85,7 @@ var may = map[string][]string{
 
 	"httpapi":               {"collector", "federation", "federation/command", "federation/decision", "federation/history", "federation/rollout", "internal/pki", "internal/spell", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan", "projector/write/envoy"},
 	"httpapi/access/door":   {"httpapi"},
-	"app/cli/show":          {"app/standalone", "federation/command", "federation/decision", "federation/history", "httpapi", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan"},
+	"app/cli/show":          {"app/standalone", "projector/read/nginx", "federation/command", "federation/decision", "federation/history", "httpapi", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan"},
 	"httpapi/server":        {"app/standalone", "federation", "federation/command", "federation/decision", "federation/health", "federation/history", "federation/hub", "federation/install", "federation/query", "federation/traffic", "httpapi", "httpapi/access", "internal/pki", "ledger", "ledger/backup", "ledger/boltstore", "ledger/consensus", "projector", "projector/analyse/diff", "projector/analyse/effect", "projector/analyse/explain", "projector/analyse/plan", "projector/compile", "projector/match", "projector/read/kinds", "projector/snapshots", "projector/write/envoy"},
 	"httpapi/access":        {"federation", "federation/command", "federation/decision", "federation/history", "federation/hub", "federation/install", "federation/query", "federation/rollout", "federation/traffic", "httpapi", "internal/pki", "ledger", "projector", "projector/analyse/diff", "projector/analyse/explain", "projector/analyse/plan", "projector/match"},
 	"federation/query":      {"federation", "federation/decision", "federation/fleet", "federation/history", "federation/hub", "federation/install", "federation/rollout", "httpapi", "ledger", "ledger/consensus", "projector", "projector/read/kinds", "api/..."},
@@ -121,7 +122,7 @@ var may = map[string][]string{
 	"internal/pki/secrets": {"internal/pki"},
 	"app/demo":             {"examples", "internal/loopback"},
 	"app/standalone": {
-		"projector/analyse/diff",
+		"projector/analyse/diff", "projector/read/nginx", "projector/routing",
 		"api/getambassador", "api/manifest", "projector/read/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/write/envoy", "projector/analyse/explain", "projector/write/ir", "projector/analyse/plan", "projector/apis",
 	},
 }

@@ -15,16 +15,17 @@ var neutral = []string{"projector/compile/...", "projector/write/bound", "projec
 // aboutAnAPI lists the packages and files that may depend on those kinds. All others may only mention them
 // in texts for people.
 var aboutAnAPI = []string{
-	"api/...", "projector/read/emissary/...", "projector/read/gateway/...", "projector/read/ingress/...", "projector/bind/gateways", "projector/apis", "projector/read/kinds",
+	"api/...", "projector/read/emissary/...", "projector/read/gateway/...", "projector/read/ingress/...", "projector/read/nginx", "projector/bind/gateways", "projector/apis", "projector/read/kinds",
 	"projector/read/policy", "projector/bind/policies", "projector/bind/hosts/policies.go", // policies name their targets by kind
 	// What is collected, from which resources, and what is said of kinds that only look alike.
 	"collector/configmap.go", "collector/kinds.go", "collector/kube/kinds.go", "collector/unread.go",
-	"collector/address",           // makes the Services of Gateways, and a GatewayClass
-	"collector/status",            // writes the status of Mappings and Ingresses
-	"httpapi/access/door/rbac.go", // asks RBAC who may read Mappings
-	"app/standalone/position.go",  // finds the annotation in a file
-	"projector/analyse/explain",   // credits listeners and filters to the objects that configure them
-	"cmd/chancery-install/...",    // looks for Emissary in a cluster
+	"collector/address",                                                                 // makes the Services of Gateways, and a GatewayClass
+	"collector/status",                                                                  // writes the status of Mappings and Ingresses
+	"httpapi/access/door/rbac.go",                                                       // asks RBAC who may read Mappings
+	"app/standalone/position.go",                                                        // finds the annotation in a file
+	"app/cli/lintcluster.go", "app/standalone/handover.go", "app/standalone/verdict.go", // a move from ingress-nginx
+	"projector/analyse/explain", // credits listeners and filters to the objects that configure them
+	"cmd/chancery-install/...",  // looks for Emissary in a cluster
 	// These write objects for tests and demonstrations.
 	"chaos/...", "collector/collectortest", "ledger/ledgertest", "app/demo", "internal/test/...",
 }

@@ -12,7 +12,7 @@ import (
 var pure = []string{
 	"ledger", "ledger/consensus",
 	"projector",
-	"projector/write/ir", "projector/read/core", "projector/read/emissary", "projector/read/gateway", "projector/read/ingress", "projector/read/kinds", "projector/read/multicluster", "projector/apis", "projector/routing", "projector/write/envoy",
+	"projector/write/ir", "projector/read/core", "projector/read/emissary", "projector/read/gateway", "projector/read/ingress", "projector/read/nginx", "projector/read/kinds", "projector/read/multicluster", "projector/apis", "projector/routing", "projector/write/envoy",
 	"projector/internal/incr", "projector/internal/report", "projector/bind/tenancy", "projector/bind/hosts", "projector/bind/policies", "projector/read/policy", "projector/bind/gateways",
 	"projector/compile", "projector/compile/objects", "projector/write/bound", "projector/analyse/explain", "projector/analyse/plan", "projector/analyse/effect", "projector/analyse/diff", "projector/match", "projector/message",
 	"federation", "federation/decision", "federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation/fleet", "federation/install", "federation/command", "federation/history",

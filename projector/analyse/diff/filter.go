@@ -172,7 +172,7 @@ func (s *stack) addCheck(c envoy.PolicyCheck, config *anypb.Any) {
 		s.facets[Audits] += string(config.Value)
 	case c.Type == envoy.CheckAddresses:
 		s.addAddresses(config, nil)
-	case c.Type == envoy.CheckAuth:
+	case c.Auth != nil:
 		s.addAuthorisation(config, nil)
 	case c.Type == envoy.CheckBodySize:
 		s.guards = append(s.guards, guard{kind: BodySize, maxBytes: c.MaxBodyBytes})
@@ -182,7 +182,7 @@ func (s *stack) addCheck(c envoy.PolicyCheck, config *anypb.Any) {
 		s.facets[Token] += c.Settings
 	case c.Type == envoy.CheckRate:
 		s.facets[RateLimits] += c.Settings
-	default: // a password or an API key; whom another Secret admits is unknown
+	default: // a password, an API key or a subrequest; whom another Secret or URL admits is unknown
 		s.guards = append(s.guards, guard{kind: Authorisation, judge: c.Digest})
 		s.facets[Authorisation] += c.Settings
 	}

@@ -186,10 +186,15 @@ func (x *explainer) describeCheck(c envoy.PolicyCheck) Filter {
 		one.What = "answers 401 without " + c.Terms
 		x.unless(&one, "it lacks valid credentials (401)")
 	case envoy.CheckRate:
-		one.What = "answers 429 beyond " + c.Terms
-		x.unless(&one, "it is beyond a limit (429)")
+		one.What = fmt.Sprintf("answers %d beyond %s", c.Status, c.Terms)
+		x.unless(&one, fmt.Sprintf("it is beyond a limit (%d)", c.Status))
 	case envoy.CheckAuth:
-		x.describeAuth(&one, c.Auth)
+		if c.Auth != nil {
+			x.describeAuth(&one, c.Auth)
+			break
+		}
+		one.What = "refuses requests without " + c.Terms
+		x.unless(&one, "its authorisation service refuses it (302, 401, 403) or fails (500)")
 	}
 	one.On, one.MayAnswer = true, !c.Audit
 	if c.Audit {
@@ -205,7 +210,7 @@ func exceeds(length string, limit int64) bool {
 }
 
 func keyOfPolicy(s ir.Source) ledger.ObjectKey {
-	return ledger.ObjectKey{Cluster: ledger.ClusterName(s.Cluster), Group: policyapi.Group, Kind: s.Kind, Namespace: s.Namespace, Name: s.Name}
+	return ledger.ObjectKey{Cluster: ledger.ClusterName(s.Cluster), Group: cmp.Or(groups[s.Kind], policyapi.Group), Kind: s.Kind, Namespace: s.Namespace, Name: s.Name}
 }
 
 // isPreflight reports whether the request is a CORS preflight.

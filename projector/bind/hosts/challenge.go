@@ -31,7 +31,7 @@ func (vh *vhosts) barChallenges(h *routing.Host, r *routed, isForeign func(*grou
 			r.barred = map[*group]bool{}
 		}
 		r.barred[g] = true
-		if !onlyChallenges(g) {
+		if !onlyChallenges(g) || g.Implied {
 			continue
 		}
 		vh.reportAll(g.Members, projector.Finding{ // it names no Host, or a route for "*" would list those of all teams

@@ -97,7 +97,7 @@ func (gd *guards) refusesTCP(g *routing.TCPGroup) (refused bool) {
 	}
 	w := gd.tenants.In(g.Cluster)
 	for _, closed := range gd.overlapping(g.Cluster, g.Host) {
-		allRequests := closed.Path == "" && !closed.Insecure && !closed.Inline
+		allRequests := closed.Path == "" && !closed.Insecure
 		ofHost := closed.Fallback && allRequests && !gd.hasCloserHost(g, closed.Hostname)
 		if !ofHost && (!closed.Unverified || requiresCertificate(g.TLS)) {
 			continue
@@ -164,15 +164,37 @@ func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *route
 		if g.ACME || g.Route.Host == "" || !slices.ContainsFunc(match.Above(g.Route.Host), guarded) {
 			continue
 		}
-		refused := vh.groups.derive(g, "unverified")
-		for i, route := range refused.Routes {
-			refused.Routes[i] = ir.Route{
-				Name: route.Name, Match: route.Match, Metadata: route.Metadata, DisableAuth: true,
-				Action: ir.Action{Direct: &ir.Direct{Status: bound.Misdirected, Body: "this host requires a client certificate\n"}},
-			}
-		}
-		r.groups[i] = r.treatLike(refused, g)
+		r.groups[i] = r.treatLike(vh.unverified(g), g)
 	}
+}
+
+// refuseOtherClients makes a Host refuse, over TLS, the groups that ask for another check of clients than it makes. Whichever
+// Host has come to serve them, they are then not open.
+func (vh *vhosts) refuseOtherClients(h *routing.Host, r *routed) {
+	for i, g := range r.groups {
+		if g.Clients == nil || h.TLS.ClientCA == g.Clients.ClientCA && sameClients(h.TLS, g.Clients) {
+			continue
+		}
+		r.groups[i] = r.treatLike(vh.unverified(g), g)
+		if h.Hostname == g.Host {
+			vh.reportAll(g.Members, projector.Finding{
+				Code: projector.CodeClosed, Severity: projector.Warning, Other: &h.Key.Object,
+				Message: message.Sprintf("it answers 421, because %s has the hostname and does not check clients' certificates as it asks", h.Key),
+			})
+		}
+	}
+}
+
+// unverified returns a copy of a group that refuses its requests, because their connection lacks a client certificate.
+func (vh *vhosts) unverified(g *group) *group {
+	refused := vh.groups.derive(g, "unverified")
+	for i, route := range refused.Routes {
+		refused.Routes[i] = ir.Route{
+			Name: route.Name, Match: route.Match, Metadata: route.Metadata, DisableAuth: true,
+			Action: ir.Action{Direct: &ir.Direct{Status: bound.Misdirected, Body: "this host requires a client certificate\n"}},
+		}
+	}
+	return refused
 }
 
 // onOtherPort reports whether a Host is served by TLS, but not on the socket of a chain.

@@ -127,7 +127,7 @@ func (gd *guards) withRights(u routing.Unit, claims []string, guards ...routing.
 	w := gd.tenants.In(o.Cluster)
 	closed := make([]*guard, len(guards))
 	for i, r := range guards {
-		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: u.ByOperator || w.SpeaksForAll(u)}
+		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: w.SpeaksForAll(u)}
 		for _, claim := range []string{routing.HostClaim(r.Hostname), routing.GuardClaim(r.Hostname)} {
 			g.founder = g.founder || slices.Contains(claims, claim) && w.Standing(o, claim).Founder()
 		}
@@ -163,7 +163,7 @@ func (gd *guards) overlapping(cluster ledger.ClusterName, hostname string) (all 
 // under "".
 func (c *closing) closedOn(cluster ledger.ClusterName) (byHostname map[string][]*guard) {
 	all := slices.DeleteFunc(c.overlapping(cluster, c.host.Hostname), func(g *guard) bool {
-		otherHost := g.Unverified && requiresCertificate(c.host.TLS) || g.Certified && c.host.TLS == nil
+		otherHost := g.Unverified && requiresCertificate(c.host.TLS)
 		return otherHost || g.TLS && !c.tls
 	})
 	all = append(all, c.overridden...)
@@ -188,7 +188,7 @@ func (g *guard) mayClose(tenant string, founder bool) bool {
 
 // meets reports whether a group can get requests for the hostnames of a guard.
 func (g *guard) meets(of *group) bool {
-	return g.Meets(cmp.Or(of.Route.Host, "*")) && (of.Inline || !g.Inline)
+	return g.Meets(cmp.Or(of.Route.Host, "*"))
 }
 
 // The number of refusing routes must not be the product of guards and groups. So a group gets freeRefusals, and further ones

@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/write/bound"
+	"github.com/chancery-dev/chancery/projector/write/ir"
 )
 
 // groups is the stage that reads rules, such as Mappings, and combines those with the same match into groups of routes.
@@ -37,6 +38,8 @@ type groups struct {
 	groupsSuffix *groupIndex[named] // by what exact hostnames end with, from a dot on
 	groupsRegex  *groupIndex[ledger.ClusterName]
 	groupsLabel  *groupIndex[label]
+
+	enforcerUses *incr.Table[enforcerUse, *ir.Protection]
 
 	patterns    *incr.Table[named, struct{}] // of the groups' hostnames
 	patternsIn  *incr.Index[ledger.ClusterName, named, struct{}]
@@ -102,6 +105,10 @@ func newGroups(e *env, units *units, platform *platform, hosts *hosts) *groups {
 	}
 	gs.rulesOf = incr.IndexBy(gs.rules, func(k routing.UnitKey, r ruleRow) named { return named{k.Object.Cluster, r.group} }, byUnit)
 	gs.addIndexes()
+	gs.enforcerUses = incr.NewTable[enforcerUse](e.g, "uses of enforcers", incr.DeepEqual[*ir.Protection])
+	usesOf := incr.IndexBy(gs.enforcerUses,
+		func(k enforcerUse, _ *ir.Protection) string { return k.enforcer },
+		func(a, b *incr.Entry[enforcerUse, *ir.Protection]) int { return compareNamed(a.Key.group, b.Key.group) })
 
 	incr.Each(units.ruleUnits, "rule", gs.putRule).Metered(routing.UnitKey.Compare).Recover(e.reports.Panicked)
 	e.tenants.AddQuota(routing.RoleRule)
@@ -109,6 +116,10 @@ func newGroups(e *env, units *units, platform *platform, hosts *hosts) *groups {
 		for _, rule := range gs.rulesOf.Bucket(k) {
 			e.reports.Panicked(rule.Key, recovered)
 		}
+	})
+	incr.EachBucket(usesOf, "enforcer of groups", func(name string) {
+		first := usesOf.Bucket(name)[0]
+		gs.out.PutEnforcer(first.Key.object, first.Value)
 	})
 	incr.EachBucket(gs.groupsGlob, "pattern", func(k named) { gs.patterns.Put(k, struct{}{}) })
 	incr.EachBucket(hosts.hostsNamed, "patterns of host", func(k named) {
@@ -156,7 +167,7 @@ func (gs *groups) putRule(k routing.UnitKey, row unitRow) {
 
 // trespasses reports whether a rule lies inside the HostClaim of others, and rejects it if so.
 func (gs *groups) trespasses(m *routing.Rule) bool {
-	if len(gs.tenants.Settings().HostClaims) == 0 {
+	if len(gs.tenants.Settings().HostClaims) == 0 || m.Implied { // the claim keeps its requests from an implied rule too
 		return false // without compiling a regular expression
 	}
 	region := regionOf(m)
@@ -179,7 +190,16 @@ func (gs *groups) chooseRule(u routing.Unit) objects.Outcome[*routing.Rule] {
 
 // readRule reads one version of a rule, and applies the rules between tenants to it.
 func (gs *groups) readRule(w world, u routing.Unit) (*routing.Rule, []projector.Finding, bool) {
-	m, found, ok := part(w, u, func(m *routing.Rule) error { return gs.out.TryBackend(w.cluster, &m.Backend) })
+	m, found, ok := part(w, u, func(m *routing.Rule) error {
+		err := gs.out.TryBackend(w.cluster, &m.Backend)
+		for _, service := range m.Services {
+			err = cmp.Or(err, gs.out.TryBackend(w.cluster, service))
+		}
+		if m.Protection != "" {
+			err = cmp.Or(err, bound.TryRoute(m.Routes[len(m.Routes)-1]))
+		}
+		return err
+	})
 	if !ok {
 		return m, found, false
 	}
@@ -236,7 +256,8 @@ func (gs *groups) buildGroup(k named) {
 	}
 	// Routes have only the names of backends, so a change of a backend does not change the group.
 	backends := g.Backends
-	g.Backends = nil
+	gs.useEnforcers(k, g)
+	g.Backends, g.Services = nil, nil
 	made := &group{key: k, routes: len(g.Routes), forwards: len(backends) > 0, coverage: coverageOf(g.Routes)}
 	made.Group, made.Route = *g, gs.ownership(g, claimingMember(rules, g))
 	digest, size := gs.digester.Digest(g)
@@ -248,6 +269,25 @@ func (gs *groups) buildGroup(k named) {
 		gs.useBackends(string(k.cluster)+"/"+k.name, backends, g.Members)
 	}
 	gs.built.Put(k, made)
+}
+
+// enforcerUse says that a group needs an enforcer of its own object. The groups of an object share theirs.
+type enforcerUse struct {
+	enforcer string
+	object   ledger.ObjectKey
+	group    named
+}
+
+// useEnforcers notes the enforcers that the routes of a group have by themselves, and the services that these ask.
+func (gs *groups) useEnforcers(k named, g *routing.Group) {
+	for _, p := range g.Routes[len(g.Routes)-1].Protections {
+		if p.Enforcer != nil {
+			gs.enforcerUses.Put(enforcerUse{p.EnforcerName(), g.First.Object, k}, p)
+		}
+	}
+	for _, service := range g.Services {
+		gs.out.UseBackend("service of "+string(k.cluster)+"/"+k.name, bound.Use{Backend: service, By: g.Members})
+	}
 }
 
 func (gs *groups) useBackends(user string, backends []routing.Backend, by []routing.UnitKey) {

@@ -40,6 +40,7 @@ func (gs *groups) ownership(g *routing.Group, claiming *routing.Rule) tenancy.Ro
 	r.Founder, r.Standing = gs.claimAge(claiming)
 	r.CatchAll, r.HostRegex = g.Inline && r.Host == "", g.HostRegex
 	r.Conditional = len(claiming.Route.Match.Headers)+len(claiming.Route.Match.Query) > 0
+	r.Implied, r.Guest = g.Implied, g.Yields
 	r.Sole = !g.Inline && match.ExactOnly(r.Host) != ""
 	return r
 }
@@ -49,7 +50,14 @@ func (gs *groups) ownership(g *routing.Group, claiming *routing.Rule) tenancy.Ro
 func (gs *groups) claimAge(m *routing.Rule) (founder bool, s projector.Standing) {
 	o := m.Key.Object
 	w := gs.tenants.In(o.Cluster)
-	s = w.Standing(o, m.PathClaim())
+	if len(m.Basis) == 0 {
+		s = w.Standing(o, m.PathClaim())
+	}
+	for _, what := range m.Basis {
+		if by := w.Standing(o, what); s.Compare(by) < 0 {
+			s = by
+		}
+	}
 	if m.Host == "" || m.HostRegex { // its labels say where it is served
 		for _, selected := range gs.hosts.selectorsFor(o.Cluster, o.Namespace) {
 			if !routing.Selects(selected, m.Labels) {
@@ -63,7 +71,7 @@ func (gs *groups) claimAge(m *routing.Rule) (founder bool, s projector.Standing)
 		}
 	}
 	s.Later = nil
-	return s.Founder() && w.Standing(o, routing.MatchClaim(m.Matches)).Founder(), s
+	return s.Founder() && (len(m.Basis) > 0 || w.Standing(o, routing.MatchClaim(m.Matches)).Founder()), s
 }
 
 // separateTenant appends the tenant to a rule's GroupID unless the rule is a founder, so that it cannot join another

@@ -78,6 +78,9 @@ func (vh *vhosts) govern(k bound.HostKey, h *routing.Host, groups []*group) map[
 				own = append(own, vh.attached.Routes(policies.Named(m))...)
 			}
 		}
+		if g.Protection != "" {
+			protected = append(protected, i)
+		}
 		if len(own)+len(inherited[t]) == 0 {
 			continue
 		}
@@ -86,19 +89,33 @@ func (vh *vhosts) govern(k bound.HostKey, h *routing.Host, groups []*group) map[
 		out[i] = &governed{policies: slices.Concat(own, wider), stated: g.Stated}
 		vh.reportClosed(g, out[i].policies)
 		if out[i].policies.HasLogin() { // otherwise the routes need not be rebuilt
-			vh.attached.CheckLogins(out[i].policies, &vh.groups.whole(g).Routes[0].Match)
+			vh.attached.CheckLogins(out[i].policies, widestMatch(vh.groups.whole(g).Routes))
 		}
 		if own.Protection() == "" {
 			vh.reportExposed(h, g, wider)
 		}
-		if g.forwards && cmp.Or(own.Protection(), wider.Excepting().Protection()) != "" {
+		if g.forwards && g.Protection == "" && cmp.Or(own.Protection(), wider.Excepting().Protection()) != "" {
 			protected = append(protected, i)
 		}
 	}
+	if len(protected) == 0 {
+		return out
+	}
+	ofTenant := map[string][]int{}
+	for i, g := range groups {
+		ofTenant[g.Route.Tenant] = append(ofTenant[g.Route.Tenant], i)
+	}
 	for _, i := range protected {
-		vh.refuseSpellings(groups, out, i)
+		vh.refuseSpellings(groups, out, i, ofTenant[groups[i].Route.Tenant])
 	}
 	return out
+}
+
+// widestMatch returns the match that has all requests of a group's routes.
+func widestMatch(routes []ir.Route) *ir.Match {
+	m := routes[len(routes)-1].Match
+	m.Fraction, m.Scheme = nil, ""
+	return &m
 }
 
 // inheritedPolicies returns the policies for all routes of a tenant on a virtual host: those of its Hosts, and of its Listeners.
@@ -163,7 +180,7 @@ func (vh *vhosts) applying(g *group, own, inherited policies.Set) (_, _ policies
 		return own, inherited
 	}
 	routes := vh.groups.whole(g).Routes
-	rule := policies.Rule{Matches: []*ir.Match{&routes[0].Match}}
+	rule := policies.Rule{Matches: []*ir.Match{widestMatch(routes)}}
 	for _, m := range g.Members {
 		rule.Objects = append(rule.Objects, policies.Named(m))
 	}
@@ -263,10 +280,12 @@ func (vh *vhosts) reportClosed(g *group, set policies.Set) {
 const maxSpellings = 64
 
 // refuseSpellings keeps the other groups of a tenant from taking the requests of its ith group, which is protected. They may lead
-// to the same backend, which may take //admin for /admin.
-func (vh *vhosts) refuseSpellings(groups []*group, all map[int]*governed, i int) {
+// to the same backend, which may take //admin for /admin. siblings has the indexes of the tenant's groups.
+func (vh *vhosts) refuseSpellings(groups []*group, all map[int]*governed, i int, siblings []int) {
 	p := groups[i]
-	route := &vh.groups.whole(p).Routes[0]
+	all[i] = cmp.Or(all[i], &governed{})
+	routes := vh.groups.whole(p).Routes
+	route := ir.Route{Match: *widestMatch(routes), Metadata: routes[0].Metadata}
 	path, kind := route.Match.Path, route.Match.PathKind
 	if kind == ir.PathRegex {
 		path, kind = match.Literal(path, kind), ir.PathPrefix
@@ -278,13 +297,14 @@ func (vh *vhosts) refuseSpellings(groups []*group, all map[int]*governed, i int)
 		own.Headers = append(own.Headers, onPath(routing.IrregularPath))
 	}
 
-	for j, g := range groups {
+	for _, j := range siblings {
+		g := groups[j]
 		sameHosts := match.GlobsOverlap(cmp.Or(g.Route.Host, "*"), cmp.Or(p.Route.Host, "*"))
-		if g.Route.Tenant != p.Route.Tenant || !g.forwards || !sameHosts {
+		if !g.forwards || !sameHosts {
 			continue
 		}
 		all[j] = cmp.Or(all[j], &governed{})
-		if all[j].policies.Same(all[i].policies) {
+		if all[j].policies.Same(all[i].policies) && (p.Protection == "" || p.Protection == g.Protection) {
 			continue
 		}
 		refuse := func(condition ir.Match) { all[j].refused = append(all[j].refused, spelling{route.Metadata, condition}) }
@@ -293,8 +313,9 @@ func (vh *vhosts) refuseSpellings(groups []*group, all map[int]*governed, i int)
 		}
 		// An earlier group gets the usual spelling too, and one with the same path in other letters was written for those.
 		wider := len(g.Route.Path) < len(p.Route.Path) || g.Route.Path == p.Route.Path
+		allPaths := len(path) <= 1 && route.Match.PathKind != ir.PathRegex
 		switch n := len(all[j].refused); {
-		case j < i || !wider || len(path) <= 1 || !match.CoversInAnyCase(g.Route.Path, path):
+		case j < i || !wider || allPaths || !match.CoversInAnyCase(g.Route.Path, path):
 		case n < maxSpellings:
 			refuse(own)
 		case n == maxSpellings:
@@ -318,8 +339,7 @@ func (d *governed) apply(routes []ir.Route) []ir.Route {
 	}
 	var out []ir.Route
 	for _, s := range d.refused {
-		m := routes[0].Match
-		m.Fraction = nil
+		m := *widestMatch(routes)
 		m.Headers, m.Query = slices.Concat(m.Headers, s.condition.Headers), slices.Concat(m.Query, s.condition.Query)
 		if host := s.condition.Host; host != "" && match.Within(host, cmp.Or(m.Host, "*")) {
 			m.Host = host

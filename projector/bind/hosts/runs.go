@@ -39,13 +39,16 @@ func (v variant) of(g *group, h *routing.Host, r *routed) variant {
 	if action := h.ActionFor(&g.Group); action != v.action.Value() {
 		v.action = unique.Make(action)
 	}
+	if !v.tls && requiresCertificate(g.Clients) && v.action.Value() != routing.ActionRoute {
+		v.model = unique.Make(routing.ModelInsecure) // whatever a proxy in front says, no certificate was checked
+	}
 	v.covered, v.barred, v.guest = h.Covers(&g.Group), r.barred[g], r.guests[g]
 	return v
 }
 
 // routes returns routes with the variant's handling of insecure requests, ACME challenges and authentication applied.
-func (v variant) routes(routes []ir.Route) []ir.Route {
-	a := routing.Attachment{Model: v.model.Value(), TLS: v.tls, Trusted: v.trusted, Unauthenticated: v.unauthenticated}
+func (v variant) routes(routes []ir.Route, toHTTPS *ir.Redirect) []ir.Route {
+	a := routing.Attachment{Model: v.model.Value(), TLS: v.tls, Trusted: v.trusted, Unauthenticated: v.unauthenticated, ToHTTPS: toHTTPS}
 	out := a.Routes(routes, v.action.Value())
 	if v.barred {
 		withoutChallenges(out)
@@ -80,7 +83,7 @@ func (vh *vhosts) run(g *group, d *governed, v variant) *bound.Run {
 		owner.Guest = true
 	}
 	run := bound.NewRun(owner, hostname, g.routes, func() []ir.Route {
-		routes := v.routes(d.apply(groups.whole(g).Routes))
+		routes := v.routes(d.apply(groups.whole(g).Routes), g.ToHTTPS)
 		for i := range routes {
 			if m := &routes[i].Match; v.covered && m.Host == g.Host {
 				m.Host = ""
@@ -111,7 +114,7 @@ func (vh *vhosts) probeRoutes(v variant, probes []routing.Probe) *bound.Run {
 	if known, ok := vh.probes[k]; ok && slices.Equal(known.probes, probes) {
 		return known.run
 	}
-	run := bound.NewBuiltin(v.routes(routing.ProbeRoutes(probes)))
+	run := bound.NewBuiltin(v.routes(routing.ProbeRoutes(probes), nil))
 	vh.probes[k] = probeRun{probes, run}
 	return run
 }

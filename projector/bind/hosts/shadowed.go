@@ -55,7 +55,7 @@ func (vh *vhosts) reportShadowed(hostname string, r routed) {
 		isDefaultBackend := g.Route.CatchAll && g.Route.Root()
 		getsChallenges := g.ACME && r.barred[by]
 		isWideGuest := r.guests[g] && !g.hasExactHost()
-		if by == nil || isDefaultBackend || getsChallenges || isWideGuest {
+		if by == nil || g.Implied || isDefaultBackend || getsChallenges || isWideGuest {
 			continue
 		}
 		remedy := "raise the precedence or change the match"

@@ -1,14 +1,54 @@
 package hosts
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/objects"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/internal/report"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
+
+// tenantHostname is the key of routing.HostSettings.
+type tenantHostname struct {
+	cluster          ledger.ClusterName
+	tenant, hostname string
+}
+
+// shareHostSettings adds the rules that merge the HostSettings of each tenant's templates. They come before expand.
+func (us *units) shareHostSettings() {
+	type setBy struct {
+		tenantHostname
+		unit routing.UnitKey
+	}
+	us.hostSetters = incr.NewTable[routing.UnitKey](us.g, "host setters", sameUnit)
+	own := incr.NewTable[setBy](us.g, "own host settings", incr.DeepEqual[routing.HostSettings])
+	us.hostSettings = incr.NewTable[tenantHostname](us.g, "host settings", incr.DeepEqual[routing.HostSettings])
+	oldestFirst := incr.IndexBy(own,
+		func(k setBy, _ routing.HostSettings) tenantHostname { return k.tenantHostname },
+		func(a, b *incr.Entry[setBy, routing.HostSettings]) int {
+			// An object without a time of creation is the youngest.
+			return cmp.Or(cmp.Compare(cmp.Or(a.Value.Created, "z"), cmp.Or(b.Value.Created, "z")), a.Key.unit.Compare(b.Key.unit))
+		})
+	incr.Each(us.hostSetters, "own host settings", func(k routing.UnitKey, u routing.Unit) {
+		w := us.world(k.Object.Cluster)
+		settings := u.Resource.(routing.HostSetter).HostSettings(w, u)
+		for _, hostname := range slices.Sorted(maps.Keys(settings)) {
+			own.Put(setBy{w.tenantHostname(k.Object.Namespace, hostname), k}, settings[hostname])
+		}
+	}).Recover(us.reports.Panicked)
+	incr.EachBucket(oldestFirst, "host settings", func(k tenantHostname) {
+		var merged routing.HostSettings
+		for _, e := range oldestFirst.Bucket(k) {
+			merged = merged.With(e.Value)
+		}
+		us.hostSettings.Put(k, merged)
+	})
+}
 
 // expand files an object's units by role, replacing each template, such as an Ingress, with its Hosts and rules.
 func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
@@ -36,6 +76,9 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 				us.reports.Set(k, report.Ignored(string(why)))
 			}
 			continue
+		}
+		if class, _ := us.world(k.Cluster).Class(u.Class); class.ForeignStatus {
+			us.reports.Set(k, report.State{State: projector.Accepted, ForeignStatus: true})
 		}
 		parts, _ := part.([]routing.Unit)
 		switch {

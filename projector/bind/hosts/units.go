@@ -17,6 +17,9 @@ type units struct {
 	made      *incr.Table[routing.UnitKey, struct{}]        // resources inside an object of another kind
 	madeNamed *incr.Index[identity, routing.UnitKey, struct{}]
 
+	hostSetters  *unitTable
+	hostSettings *incr.Table[tenantHostname, routing.HostSettings]
+
 	hostUnits  *incr.Table[unitID, unitRow]
 	hostsIn    *incr.Index[named, unitID, unitRow]    // by namespace
 	explicit   *incr.Table[routing.UnitKey, struct{}] // Hosts that end the default Host, usable or not
@@ -65,7 +68,12 @@ type unitRow struct {
 // transient holds a value that is freed to save memory, and made again if it is needed. v is nil while it is freed.
 type transient[T any] struct{ v *T }
 
-func (r unitRow) equal(o unitRow) bool { return r.digest == o.digest && r.first == o.first }
+func (r unitRow) equal(o unitRow) bool {
+	if r.unit.v != nil && o.unit.v != nil {
+		return sameUnit(*r.unit.v, *o.unit.v)
+	}
+	return r.digest == o.digest && r.first == o.first
+}
 
 func rowOf(u routing.Unit) unitRow {
 	return unitRow{u.Digest, u.FirstPosition, &transient[routing.Unit]{&u}}
@@ -78,7 +86,9 @@ type grpcRow struct {
 }
 
 func sameUnit(a, b routing.Unit) bool {
-	return a.Key == b.Key && a.Role == b.Role && a.Digest == b.Digest && a.FirstPosition == b.FirstPosition
+	sameVersion := a.Key == b.Key && a.Role == b.Role && a.Digest == b.Digest && a.FirstPosition == b.FirstPosition
+	// The parts of a template depend on other objects too, such as its class.
+	return sameVersion && (a.Part == "" || incr.DeepEqual(a.Resource, b.Resource))
 }
 
 func newUnits(e *env) *units {
@@ -114,6 +124,7 @@ func newUnits(e *env) *units {
 	us.resolversNamed = incr.IndexBy(us.resolvers, nameOf, byUnit)
 	us.policiesOf = incr.IndexBy(us.policyUnits, func(k routing.UnitKey, u routing.Unit) policyKey { return policyKey{k.Object.Cluster, u.Role} }, byUnit)
 
+	us.shareHostSettings()
 	incr.Each(us.templates, "template", us.expand).Recover(func(k ledger.ObjectKey, recovered any) {
 		us.reports.Panicked(routing.KeyOf(k), recovered)
 	})
@@ -127,6 +138,11 @@ func (us *units) take(k ledger.ObjectKey, units []routing.Unit) {
 		return
 	}
 	us.templates.Put(k, units)
+	for _, u := range units {
+		if _, ok := u.Resource.(routing.HostSetter); ok {
+			us.hostSetters.Put(u.Key, u)
+		}
+	}
 }
 
 func (us *units) putUnit(u routing.Unit) {

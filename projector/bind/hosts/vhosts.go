@@ -243,6 +243,9 @@ func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owner
 	}
 	vh.reportShadowed(k.Hostname, r)
 	vh.noteServed(k, r.groups)
+	if a.TLS {
+		vh.refuseOtherClients(a.Host, &r)
+	}
 	vh.refuseGuarded(a, &r)
 	cluster := owners[0].Value().Object.Cluster
 	base := variantOf(a)

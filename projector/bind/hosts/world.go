@@ -75,6 +75,21 @@ func nearest[V any](w tenancy.View, namespace string, es []*incr.Entry[routing.U
 	return oldest.Value, true, false
 }
 
+func (w world) tenantHostname(namespace, hostname string) tenantHostname {
+	return tenantHostname{w.cluster, w.tenants().Tenant(namespace), hostname}
+}
+
+func (w world) HostSettings(namespace, hostname string) routing.HostSettings {
+	settings, _ := w.b.units.hostSettings.Get(w.tenantHostname(namespace, hostname))
+	return settings
+}
+
+func (w world) BehindProxy() bool {
+	return !slices.ContainsFunc(w.b.platform.listenersOf.Bucket(w.cluster), func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool {
+		return e.Value.HTTP && e.Value.Depth == 0 && e.Value.Proxy == ir.Absent
+	})
+}
+
 func (w world) Selectors() []map[string]string {
 	return w.b.hosts.selectorsFor(w.cluster, w.Namespace())
 }

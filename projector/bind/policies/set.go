@@ -363,13 +363,16 @@ func (s Set) Apply(r *ir.Route, stated routing.Stated) {
 		r.Match.Fraction = fraction
 		return
 	}
-	// The widest policy comes first, so that a team's services see only what the platform admits.
+	// The widest policy comes first, so that a team's services see only what the platform admits. The route's own come last.
+	own := r.Protections
+	r.Protections = nil
 	for _, a := range slices.Backward(s.where((*attached).inForce)) {
 		again := func(p *ir.Protection) bool { return p.Policy == a.content.Protection.Policy } // it names several levels
 		if a.content.Protection != nil && !slices.ContainsFunc(r.Protections, again) {
 			r.Protections = append(slices.Clip(r.Protections), a.content.Protection)
 		}
 	}
+	r.Protections = append(r.Protections, own...)
 	settings := s.Settings()
 	settings.Apply(r, stated)
 }

@@ -139,6 +139,9 @@ func (a *arrangement) mayCopy(i int, hostname string) bool {
 }
 
 func (a *arrangement) reportRoute(r *Route, f projector.Finding) {
+	if r.Implied {
+		return
+	}
 	for _, m := range r.Members {
 		a.rules.reports.Add(m, f)
 	}

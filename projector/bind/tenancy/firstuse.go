@@ -60,7 +60,7 @@ func hasLongerPath(a, b *Route) bool {
 }
 
 // claimsOf groups the routes with the given indexes into claims, and returns these by priority: the platform's for
-// certificate challenges, founders', other teams', and guests', each from the oldest.
+// certificate challenges, founders', other teams', guests', and implied guests', each from the oldest.
 func (a *arrangement) claimsOf(routes []int) []*pathClaim {
 	type key struct {
 		Region
@@ -86,6 +86,8 @@ func (a *arrangement) claimsOf(routes []int) []*pathClaim {
 		switch {
 		case c.Platform && c.answersChallenges():
 			return 0
+		case c.Guest && c.Implied:
+			return 4
 		case c.Guest:
 			return 3
 		case c.Founder:
@@ -199,7 +201,7 @@ func (a *arrangement) byFirstUse(routes []int) []Step {
 			if outOfOrder && a.overlap(wide, narrow) {
 				a.keepOwnOrder(earlier, later)
 			}
-		case later.lossReported || later.takesLeftovers():
+		case later.lossReported || later.takesLeftovers() || later.Implied:
 		case earlier.number > later.number:
 			if !earlier.Guest && a.overlap(wide, narrow) {
 				a.reportYield(later, earlier)

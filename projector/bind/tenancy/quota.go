@@ -150,7 +150,11 @@ func (t *Rules) ChargeTCP(m *routing.TCPRule, terminating func() []ir.SecretRef)
 
 // ChargeRule counts a rule against its namespace's quota, and reports whether it does.
 func (t *Rules) ChargeRule(m *routing.Rule) bool {
-	if o := m.Key.Object; t.In(o.Cluster).uncharged(o, routing.MatchClaim(m.Matches)) {
+	claims := m.Basis
+	if len(claims) == 0 {
+		claims = []string{routing.MatchClaim(m.Matches)}
+	}
+	if o := m.Key.Object; !slices.ContainsFunc(claims, func(claim string) bool { return !t.In(o.Cluster).uncharged(o, claim) }) {
 		return false
 	}
 	v := charge{role: routing.RoleRule, first: m.FirstPosition, upstream: m.Backend.Upstream.Name, group: m.GroupID}
@@ -158,6 +162,10 @@ func (t *Rules) ChargeRule(m *routing.Rule) bool {
 	v.cost = CostOf([]ir.Route{m.Route}, t.digester.Size(&m.Route, &m.Backend))
 	v.shared = v.cost - 1 + len(m.Route.AddRequestHeaders) + len(m.Route.AddResponseHeaders)
 	v.cost += hostnameCost(&m.Route.Match) + everyPathCost(&m.Route.Match) + m.PolicyCost
+	if len(m.Routes) > 0 { // a port gets those for one scheme
+		v.cost += CostOf(m.Routes, t.digester.Size(&m.Routes)) / 2
+		v.backend += hostCost * len(m.Services)
+	}
 	t.charges.Put(m.Key, v)
 	return true
 }

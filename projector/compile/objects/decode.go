@@ -17,7 +17,7 @@ import (
 func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	st.readGrant(k, s)
 	d, state := st.decodeSlot(s)
-	inFleet := st.InFleet(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
+	inFleet := st.InFleet(k)
 	configures := len(d.Units) > 0 || d.Bad && k.Group != ""
 	if !inFleet && !d.Setting && configures {
 		state = report.State{State: projector.Accepted}
@@ -140,6 +140,9 @@ func (st *Store) storeFacts(k ledger.ObjectKey, d *routing.Decoded) {
 		st.namespaces.Put(projector.Place{Cluster: k.Cluster, Namespace: k.Name}, d.Labels)
 	case d.Anchors != nil:
 		st.anchors.Put(at, *d.Anchors)
+		if d.Config != nil {
+			st.configs.Put(at, d.Config)
+		}
 	case d.Import != nil:
 		st.imports.Put(at, d.Import)
 	case d.Export:

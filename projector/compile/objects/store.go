@@ -50,6 +50,7 @@ type Store struct {
 	exports        *incr.Table[objectName, struct{}]
 	secrets        *incr.Table[objectName, *routing.Secret]
 	anchors        *incr.Table[objectName, routing.Anchors]        // of ConfigMaps
+	configs        *incr.Table[objectName, map[string]string]      // of ConfigMaps
 	namespaces     *incr.Table[projector.Place, map[string]string] // their labels
 	classes        *incr.Table[objectName, routing.Class]
 	defaultClasses *incr.Index[ledger.ClusterName, objectName, routing.Class]
@@ -79,6 +80,7 @@ func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.R
 		exports:      incr.NewTable[objectName](g, "service exports", incr.Equal[struct{}]),
 		secrets:      incr.NewTable[objectName](g, "secrets", incr.DeepEqual[*routing.Secret]),
 		anchors:      incr.NewTable[objectName](g, "trust anchors", incr.Equal[routing.Anchors]),
+		configs:      incr.NewTable[objectName](g, "settings in ConfigMaps", incr.DeepEqual[map[string]string]),
 		namespaces:   incr.NewTable[projector.Place](g, "namespaces", incr.DeepEqual[map[string]string]),
 		classes:      incr.NewTable[objectName](g, "classes", incr.Equal[routing.Class]),
 		grants:       incr.NewTable[ledger.ObjectKey](g, "reference grants", incr.DeepEqual[[]*grant]),

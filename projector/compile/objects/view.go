@@ -91,6 +91,11 @@ func (v View) Anchors(namespace, name string) (anchors routing.Anchors, ok bool)
 	return v.store.anchors.Get(objectName{v.cluster, namespace, name})
 }
 
+// Config returns routing.Decoded.Config of a ConfigMap. ok is false if it does not exist, or cannot be read.
+func (v View) Config(namespace, name string) (config map[string]string, ok bool) {
+	return v.store.configs.Get(objectName{v.cluster, namespace, name})
+}
+
 // Import returns a ServiceImport.
 func (v View) Import(namespace, name string) (*routing.Service, bool) {
 	return v.store.imports.Get(objectName{v.cluster, namespace, name})

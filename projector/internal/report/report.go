@@ -20,6 +20,8 @@ type State struct {
 	State   projector.ObjectState
 	Serving ledger.Digest // the version that is served in place of the source
 	Why     string        // the reason why the object is ignored
+	// ForeignStatus is as in projector.ObjectReport.
+	ForeignStatus bool
 }
 
 // Ignored returns the state of an object of which nothing is served.
@@ -157,6 +159,7 @@ func (r *Reports) Of(o ledger.ObjectKey) projector.ObjectReport {
 	for _, e := range r.byObject.Bucket(o) {
 		out.Findings = append(out.Findings, e.Value.findings...)
 		out.Outcomes = append(out.Outcomes, e.Value.outcomes...)
+		out.ForeignStatus = out.ForeignStatus || e.Value.state != nil && e.Value.state.ForeignStatus
 		if s := e.Value.state; s != nil && states[s.State].Serving.IsZero() {
 			states[s.State] = *s
 		}

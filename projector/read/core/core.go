@@ -45,6 +45,7 @@ type serviceObject struct {
 type Ports []struct {
 	Name        string `json:"name"`
 	Port        uint32 `json:"port"`
+	TargetPort  any    `json:"targetPort"` // a number or a name
 	Protocol    string `json:"protocol"`
 	AppProtocol string `json:"appProtocol"`
 }
@@ -52,7 +53,10 @@ type Ports []struct {
 // Model returns the ports in the model of package routing.
 func (ports Ports) Model() (out []routing.ServicePort) {
 	for _, p := range ports {
-		out = append(out, routing.ServicePort{Name: p.Name, Port: p.Port, UDP: p.Protocol == "UDP", AppProtocol: p.AppProtocol})
+		target, _ := p.TargetPort.(float64)
+		out = append(out, routing.ServicePort{
+			Name: p.Name, Port: p.Port, TargetPort: uint32(target), UDP: p.Protocol == "UDP", AppProtocol: p.AppProtocol,
+		})
 	}
 	return out
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/read/nginx"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -55,14 +56,14 @@ var (
 	authentication     = protection{"asks for authentication", "use an AuthService"}
 	clientCertificates = protection{"asks for client certificates", "use a Host whose TLSContext has ca_secret and cert_required"}
 	addressList        = protection{"limits the addresses of clients", "use an AuthService, or the Module's ip_allow or ip_deny, which apply to every hostname"}
-	rateLimit          = protection{"limits requests or connections", "use a RateLimitService"}
+	rateLimit          = protection{"limits requests or connections", "use the rateLimit of a RoutePolicy"}
 	firewall           = protection{"inspects requests", "use an AuthService that inspects them"}
 	upstreamTLS        = protection{"secures the connection to the backend", "use a Mapping whose tls names a TLSContext"}
 	tlsSettings        = protection{"restricts TLS", "use a Host with a TLSContext"}
-	passthrough        = protection{"leaves TLS to the backend", "use a TCPMapping"}
+	passthrough        = protection{"leaves TLS to the backend", "use a TLSRoute"}
 	privateNetwork     = protection{"keeps the Ingress off the public network", "use a Listener that only private addresses reach"}
 	redirection        = protection{"answers in place of the backend", "use a Mapping with host_redirect"}
-	customCode         = protection{"can refuse any request", "use Mappings and an AuthService that do the same"}
+	customCode         = protection{"can refuse any request", "use a RoutePolicy, or an HTTPRoute with filters, that does the same"}
 	unknown            = protection{"is not known to be harmless", "check what it does"}
 )
 
@@ -160,9 +161,16 @@ type setting struct {
 	annotation
 	key, text  string
 	controller string
+	// fault says why a protection that is supported cannot be served. key is "" then if it is one of the class.
+	fault string
 }
 
-func (s setting) field() string { return "metadata.annotations[" + s.key + "]" }
+func (s setting) field() string {
+	if s.key == "" {
+		return "spec.ingressClassName"
+	}
+	return "metadata.annotations[" + s.key + "]"
+}
 
 // options is the combined effect of the annotations of an Ingress that are meant for other controllers.
 type options struct {
@@ -178,6 +186,10 @@ type options struct {
 
 	// supported has the protections that are served.
 	supported []setting
+
+	// These are nil unless the class is one of ingress-nginx.
+	nginx      *nginx.Settings
+	controller *nginx.Controller
 }
 
 // closed reports whether the Ingress asks for an unsupported protection, so that its requests are refused.
@@ -227,7 +239,7 @@ func (o *options) apply(s setting) {
 		o.canary = true
 		o.found = append(o.found, errorAt(s.field(), projector.CodeForeign,
 			"a canary of %s is not supported, so the Ingress is not served and leaves all requests to the others: "+
-				"replace both it and the main Ingress by a Host and two Mappings, one with a weight", s.controller))
+				"replace both it and the main Ingress by an HTTPRoute with weights or header matches", s.controller))
 	case makesRegex:
 		o.regex = true
 		ignored("this setting of %s has no effect, so paths are compared as they are written and passed on unchanged: "+
@@ -249,6 +261,10 @@ func (o *options) findings(guards []routing.Guard) []projector.Finding {
 	}
 	refused := describe(guards)
 	for _, s := range o.protections {
+		if s.fault != "" {
+			found = append(found, errorAt(s.field(), projector.CodeForeign, "%s, so %s are refused: %s", s.fault, refused, s.protection.remedy))
+			continue
+		}
 		found = append(found, errorAt(s.field(), projector.CodeForeign,
 			"this setting of %s %s and is not supported, so %s are answered 503: %s, and then remove the annotation",
 			s.controller, s.protection.what, refused, s.protection.remedy))

@@ -115,23 +115,3 @@ func TestGuards(t *testing.T) {
 		}
 	}
 }
-
-func TestConfigMap(t *testing.T) {
-	for text, want := range map[string]string{
-		`{}`: "", `{data: {use-gzip: "true", whitelist-source-range: 0.0.0.0/0, ssl-protocols: TLSv1.2 TLSv1.3}}`: "",
-		`{data: {force-ssl-redirect: "true"}}`: "insecure", `{data: {global-auth-url: "http://auth"}}`: "all",
-		`{data: {block-cidrs: 0.0.0.0/0}}`: "all", `{data: {enable-modsecurity: true}}`: "all", `{data: {ssl-protocols: TLSv1.3}}`: "all",
-		`{data: []}`: "all", `{unreadable: gone}`: "all",
-	} {
-		u := ingress.DecodeConfigMap(object(t, "ConfigMap", text)).Units[0]
-		part, found, _ := u.Resource.Read(world{}, u)
-		got := ""
-		for _, g := range part.([]routing.Guard) {
-			got += map[bool]string{true: "insecure", false: "all"}[g.Insecure]
-		}
-		isError := func(f projector.Finding) bool { return f.Severity == projector.Error }
-		if got != want || slices.ContainsFunc(found, isError) != (want == "all") {
-			t.Errorf("%s closes %q, want %q; %v", text, got, want, found)
-		}
-	}
-}

@@ -5,7 +5,7 @@ import "slices"
 // controllers lists the ingress controllers whose annotations are known. An annotation that a table lacks
 // counts as a protection, so a row for a protection only improves the finding or widens the scope.
 var controllers = []controller{
-	{"ingress-nginx", []string{"nginx.ingress.kubernetes.io/"}, nginx},
+	{"ingress-nginx", []string{"nginx.ingress.kubernetes.io/"}, nginxTable},
 	{"Higress", []string{"higress.io/", "mse.ingress.kubernetes.io/"}, newTable(slices.Concat(nginxRows, []row{
 		harmless("timeout request-header-control-* response-header-control-* warmup destination ignore-path-case"),
 	})...)},

@@ -13,6 +13,8 @@
 // Annotations are looked up in a table for each controller (controllers.go, nginx.go). The lookup
 // fails closed: an annotation that may keep requests away and is not supported closes the Ingress.
 //
+// In a class that was handed over from ingress-nginx, package nginx reads the annotations, and the parts are others (handover.go).
+//
 // Everything here is a function of values. Package projector/bind/hosts merges the parts of all Ingresses
 // and applies the rules between tenants, and the collector writes the status of Ingresses.
 package ingress

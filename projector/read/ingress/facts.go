@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/read/nginx"
 )
 
 // Kinds returns the entries of Ingress and IngressClass for the table of kinds.
@@ -19,7 +20,7 @@ func Kinds() projector.Kinds {
 				"spec.tls":                {{Field: "secretName"}},
 			},
 		},
-		{Group: APIGroup, Kind: "IngressClass"}: {Essential: projector.AlwaysEssential, Annotation: hasEffect},
+		{Group: APIGroup, Kind: "IngressClass"}: {Essential: projector.AlwaysEssential, Annotation: hasEffect, Read: readClassFacts},
 	}
 }
 
@@ -28,7 +29,7 @@ func hasEffect(key string) bool {
 	if a, _, ok := lookUp(key); ok {
 		return a.effect != informs
 	}
-	return key == classAnnotation || key == idAnnotation || key == defaultAnnotation
+	return key == classAnnotation || key == idAnnotation || key == defaultAnnotation || key == nginx.ClassAnnotation
 }
 
 func readFacts(o *projector.Object) (projector.Facts, error) {
@@ -36,6 +37,10 @@ func readFacts(o *projector.Object) (projector.Facts, error) {
 	i, err := parse(o.Raw)
 	for _, t := range i.Spec.TLS {
 		f.Refs = append(f.Refs, projector.Ref{Kind: "Secret", Namespace: o.Key.Namespace, Name: t.SecretName})
+	}
+	forTLS, _ := nginx.Secrets(o.Key.Namespace, i.Metadata.texts())
+	for _, s := range forTLS {
+		f.Refs = append(f.Refs, projector.Ref{Kind: "Secret", Namespace: s.Namespace, Name: s.Name})
 	}
 	onlyChallenges := true
 	for _, entry := range i.Spec.Rules {

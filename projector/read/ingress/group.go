@@ -15,28 +15,23 @@ import (
 func Group(rules []*routing.Rule) (*routing.Group, routing.Findings) {
 	first := slices.MinFunc(rules, func(a, b *routing.Rule) int { return cmp.Or(b.Rank.Compare(a.Rank), compareAge(a, b)) })
 	k := first.Key
-	route := first.Route
-	// Each rule has a name of its own, because answers are counted by name. The group's ID is a hash of the match.
-	const idBytes = len("ingress-") + 8
-	route.Name, route.Metadata = ir.Name(string(k.Object.Cluster), k.Namespace, k.Name, first.GroupID[:idBytes]), k.Source()
 	g := &routing.Group{
 		Cluster: k.Object.Cluster, ID: first.GroupID, Rank: first.Rank, First: k, FirstPosition: first.FirstPosition,
 		Host: first.Host, Labels: first.Labels, ACME: first.ACME, Inline: true, Cleartext: first.Cleartext,
-		Members: []routing.UnitKey{k},
+		Members: []routing.UnitKey{k}, Routes: first.Routes, Services: first.Services, Handling: first.Handling, Stated: first.Stated,
 	}
 	if !first.Answers() {
-		route.Action.Forward = []ir.Weighted{{Upstream: first.Backend.Upstream.Name}}
-		route.Retry = cmp.Or(route.Retry, first.Backend.Retry())
-		if first.Backend.Hash != nil {
-			route.Hash = first.Backend.Hash
-		}
 		g.Backends = []routing.Backend{first.Backend}
 	}
-	g.Routes = []ir.Route{route}
+	if len(g.Routes) == 0 {
+		route := first.Forwarding()
+		route.Name, route.Metadata = routeNameOf(k, first.GroupID), k.Source()
+		g.Routes = []ir.Route{route}
+	}
 
 	found := routing.Findings{}
 	for _, r := range rules {
-		if r == first {
+		if r == first || r.Implied {
 			continue
 		}
 		why := "is older, and gets the requests"
@@ -51,6 +46,13 @@ func Group(rules []*routing.Rule) (*routing.Group, routing.Findings) {
 		found.Add(r.Key, severity, projector.CodeSamePath, r.Key.Field, message, &k)
 	}
 	return g, found
+}
+
+// routeNameOf returns the name of a rule's routes. Each rule has its own, because answers are counted by name. id is a hash of
+// the match.
+func routeNameOf(k routing.UnitKey, id string) string {
+	const idBytes = len("ingress-") + 8
+	return ir.Name(string(k.Object.Cluster), k.Namespace, k.Name, id[:idBytes])
 }
 
 // compareAge orders rules from the oldest to the youngest. The order in which objects were first recorded

@@ -34,8 +34,11 @@ func (i *ingress) guardUnits(whole routing.Unit, o *options) []routing.Unit {
 
 // Read returns []routing.Guard, which is empty if the Ingress is not for this installation.
 func (c *annotationGuards) Read(w routing.World, u routing.Unit) (any, []projector.Finding, bool) {
-	if _, ignored := c.of.class(w); ignored != "" {
+	switch class, ignored := c.of.class(w, u); {
+	case ignored != "":
 		return []routing.Guard(nil), nil, true
+	case class.Nginx && !c.of.illegible:
+		return c.of.guards(c.of.optionsIn(w, u, class)), nil, true
 	}
 	return c.Guards.Read(w, u)
 }
@@ -48,6 +51,9 @@ func (i *ingress) guards(o *options) []routing.Guard {
 	}
 
 	protection := "the annotation " + o.protections[0].key
+	if o.protections[0].key == "" {
+		protection = "a setting of its class"
+	}
 	if more := len(o.protections) - 1; more > 0 {
 		protection += fmt.Sprintf(" and %d more", more)
 	}
@@ -63,7 +69,7 @@ func (i *ingress) Guards(w routing.World, u routing.Unit) []routing.Guard {
 	for _, entry := range i.Spec.Rules[:min(len(i.Spec.Rules), maxGuards)] {
 		policy = cmp.Or(policy, w.Protection(u.Key, routing.GuardedName(entry.Host)))
 	}
-	if _, ignored := i.class(w); policy == "" || ignored != "" {
+	if _, ignored := i.class(w, u); policy == "" || ignored != "" {
 		return nil
 	}
 	return i.guardsFor(policy, i.readAnnotations())

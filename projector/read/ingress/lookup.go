@@ -110,7 +110,7 @@ func guess(key string) (annotation, bool) {
 		return annotation{}, false
 	}
 	// ingress-nginx and its forks can be given any prefix.
-	if a, ok := nginx[name]; ok && qualified && a.effect == protects {
+	if a, ok := nginxTable[name]; ok && qualified && a.effect == protects {
 		return a, true
 	}
 	all := words(key)

@@ -1,7 +1,7 @@
 package ingress
 
-// nginx has the annotations of ingress-nginx.
-var nginx = newTable(nginxRows...)
+// nginxTable has the annotations of ingress-nginx, for classes that were not handed over from it.
+var nginxTable = newTable(nginxRows...)
 
 var nginxRows = []row{
 	is(redirectsWithTLS, unlessFalse, "ssl-redirect"),
@@ -49,19 +49,3 @@ var nginxRows = []row{
 		add-base-url base-url-scheme client-max-body-size proxy-max-body-size websocket-services enable-websocket
 		hsts hsts-* enable-hsts enable-influxdb influxdb-* secure-backends grpc-backend upstream-fail-timeout upstream-max-fails`),
 }
-
-// nginxSettings has the keys of ingress-nginx's ConfigMap that keep requests away from all Ingresses. The
-// controller is no longer developed and ignores keys that it does not know, so the list is complete.
-var nginxSettings = newTable(
-	is(redirects, boolean, "force-ssl-redirect"),
-	is(redirectsWithTLS, unlessFalse, "ssl-redirect"),
-	onHosts(authentication, anyText, "global-auth-url global-auth-snippet"),
-	onHosts(addressList, allowList, "whitelist-source-range allowlist-source-range"),
-	onHosts(addressList, anyText, "denylist-source-range block-cidrs"),
-	onHosts(firewall, anyText, "block-user-agents block-referers modsecurity-snippet"),
-	onHosts(firewall, boolean, "enable-modsecurity enable-owasp-modsecurity-crs"),
-	onHosts(customCode, anyText, "main-snippet http-snippet server-snippet location-snippet plugins"),
-	onHosts(privateNetwork, unless("0.0.0.0"), "bind-address"),
-	onHosts(tlsSettings, unlessListed("2"), "ssl-protocols"), // without TLSv1.2
-	onHosts(tlsSettings, anyText, "ssl-ciphers"),
-)

@@ -18,11 +18,16 @@ const MaxParts = 500
 
 // Read returns the parts of the Ingress as []routing.Unit, or routing.Ignored. Invalid parts are left out.
 func (i *ingress) Read(w routing.World, u routing.Unit) (any, []projector.Finding, bool) {
-	class, ignored := i.class(w)
+	class, ignored := i.class(w, u)
 	if ignored != "" {
 		return ignored, nil, true
 	}
-	p := i.split(u)
+	var p *parts
+	if o := i.optionsIn(w, u, class); class.Nginx {
+		p = i.nginxParts(w, u, o)
+	} else {
+		p = i.split(u, o)
+	}
 	if class.Emissary && !p.options.canary {
 		p.found = append(p.found, i.differencesFromEmissary()...)
 	}
@@ -30,14 +35,14 @@ func (i *ingress) Read(w routing.World, u routing.Unit) (any, []projector.Findin
 	return p.units, p.found, !invalid
 }
 
-// Claims returns what the parts claim.
+// Claims returns what the parts claim, in any class.
 func (i *ingress) Claims(u routing.Unit) (claims []string, ok bool) {
-	p := i.split(u)
+	p := i.split(u, i.readAnnotations())
 	for _, part := range p.units {
 		more, _ := part.Resource.Claims(part)
 		claims = append(claims, more...)
 	}
-	return claims, true
+	return append(claims, i.nginxClaims(u)...), true
 }
 
 // parts collects the units that an Ingress stands for.
@@ -48,14 +53,14 @@ type parts struct {
 	units   []routing.Unit
 	found   []projector.Finding
 
-	matches map[match]string // the field of each rule so far
-	secured map[string]bool  // the hostnames under spec.tls
-	named   []string         // the hostnames of the rules
+	matches map[pathMatch]string // the field of each rule so far
+	secured map[string]bool      // the hostnames under spec.tls
+	named   []string             // the hostnames of the rules
 }
 
 // split returns the Hosts and the Rules that the Ingress stands for, as units derived from u, and the findings on them.
-func (i *ingress) split(u routing.Unit) *parts {
-	p := &parts{ingress: i, whole: u, options: i.readAnnotations(), matches: map[match]string{}, secured: map[string]bool{}}
+func (i *ingress) split(u routing.Unit, o *options) *parts {
+	p := &parts{ingress: i, whole: u, options: o, matches: map[pathMatch]string{}, secured: map[string]bool{}}
 	p.named = i.hostnames()
 	p.found = p.options.findings(i.guards(p.options))
 	if p.options.canary {
@@ -165,7 +170,7 @@ func (p *parts) addPaths(field string, entry hostEntry) {
 			return
 		}
 		at := fmt.Sprintf("%s.http.paths[%d]", field, n)
-		m := match{hostname: hostname, port: port}
+		m := pathMatch{hostname: hostname, port: port}
 		if m.path, m.kind, err = path.parse(); err != nil {
 			p.errorf(at, projector.CodeInvalid, "%v; the path is not served", err)
 			continue
@@ -227,16 +232,16 @@ func (p *parts) addDefaultBackend() {
 	if !ok {
 		return
 	}
-	p.addRule(field, match{hostname: anyHost, path: "/", fallback: true}, to)
+	p.addRule(field, pathMatch{hostname: anyHost, path: "/", fallback: true}, to)
 	for _, hostname := range p.named {
-		if _, hasRoot := p.matches[match{hostname: hostname, path: "/"}]; !hasRoot && !p.full() {
-			p.addRule(fmt.Sprintf("%s[%s]", field, hostname), match{hostname: hostname, path: "/", fallback: true}, to)
+		if _, hasRoot := p.matches[pathMatch{hostname: hostname, path: "/"}]; !hasRoot && !p.full() {
+			p.addRule(fmt.Sprintf("%s[%s]", field, hostname), pathMatch{hostname: hostname, path: "/", fallback: true}, to)
 		}
 	}
 }
 
-func (p *parts) addRule(field string, m match, to *service) {
-	r := &rule{of: &p.Metadata, match: m, to: to, options: p.options, cleartext: p.options.cleartext}
+func (p *parts) addRule(field string, m pathMatch, to *service) {
+	r := &rule{of: &p.Metadata, pathMatch: m, to: to, options: p.options, cleartext: p.options.cleartext}
 	if r.cleartext == routing.CleartextRedirectWithTLS && p.listsTLS(m.hostname) {
 		r.cleartext = routing.CleartextRedirect // also while the certificate is missing
 	}

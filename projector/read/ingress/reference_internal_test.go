@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/chancery-dev/chancery/projector/read/nginx"
 )
 
 var update = flag.Bool("update", false, "write docs/reference/ingress-annotations.md anew")
@@ -21,7 +23,7 @@ Look up what Chancery does with an annotation before you move an Ingress to it. 
 An annotation that has one of these prefixes and is not listed counts as a protection. A name that ends in ` + "`*`" + ` stands
 for all that begin the same way.
 
-*This page is generated from the tables in ` + "`projector/read/ingress`. To change it, change the source and run `make golden`.*\n"
+*This page is generated from the tables in ` + "`projector/read/ingress` and `projector/read/nginx`. To change it, change the source and run `make golden`.*\n"
 
 var effectTexts = map[effect]string{
 	tunes:            "Ignored, with a warning",
@@ -43,9 +45,26 @@ func describeEffect(a annotation) string {
 	return fmt.Sprintf("Closes the %s, because it %s; %s", closed, a.protection.what, a.protection.remedy)
 }
 
+// describeHandedOver writes what the annotations of ingress-nginx do in a class that was handed over.
+func describeHandedOver(page *strings.Builder) {
+	quoted := func(names string) string { return "`" + strings.Join(strings.Fields(names), "`, `") + "`" }
+	fmt.Fprintf(page, "\n## ingress-nginx, in a class that was handed over\n\nSee [Move from ingress-nginx](../platform/ingress-nginx.md). "+
+		"The sections after this one are for all other classes.\n\nPrefix: `%s`\n\n| Annotations | Effect |\n|---|---|\n", nginx.Prefix)
+	for _, f := range nginx.Served {
+		fmt.Fprintf(page, "| %s | Works: %s |\n", quoted(f.Names), f.Effect)
+	}
+	fmt.Fprintf(page, "| %s | Ignored: %s |\n", quoted(nginx.Needless.Names), nginx.Needless.Effect)
+	for _, f := range nginx.Ignored {
+		fmt.Fprintf(page, "| %s | Ignored, with a warning: %s |\n", quoted(f.Names), f.Effect)
+	}
+	fmt.Fprintf(page, "| %s | As in other classes |\n", quoted(nginx.Others))
+	fmt.Fprintf(page, "\nThese keys of the ConfigMap work: %s.\n", quoted(nginx.ServedKeys))
+}
+
 func TestTheDocumentationListsTheAnnotations(t *testing.T) {
 	var page strings.Builder
 	page.WriteString(referenceIntroduction)
+	describeHandedOver(&page)
 	for _, c := range controllers {
 		names := map[string][]string{} // by effect
 		for _, name := range slices.Sorted(maps.Keys(c.table)) {

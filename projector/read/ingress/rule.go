@@ -18,8 +18,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/write/ir"
 )
 
-// match describes the requests that a rule is for.
-type match struct {
+// pathMatch describes the requests that a rule is for.
+type pathMatch struct {
 	hostname, port string
 	path           string
 	kind           ir.PathKind
@@ -29,10 +29,12 @@ type match struct {
 // rule is one path, or the default backend.
 type rule struct {
 	of *metadata
-	match
+	pathMatch
 	to        *service // nil if the Ingress is closed
 	cleartext routing.Cleartext
 	options   *options
+	// unwritten marks the rule of a hostname as a whole, from which implied rules are made.
+	unwritten bool
 }
 
 // Read returns a *routing.Rule. It answers 503 if the Ingress is closed, or if the Service or its port is missing.
@@ -42,12 +44,21 @@ func (r *rule) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 		out.Route.Action.Direct = &ir.Direct{Status: 503}
 		return out, nil, true
 	}
+	found, ok := r.forward(w, u, out)
+	if !ok {
+		return nil, found, false
+	}
+	return out, found, true
+}
+
+// forward gives a rule its backend, and the settings of its route. ok is false if the backend may not be used.
+func (r *rule) forward(w routing.World, u routing.Unit, out *routing.Rule) (found []projector.Finding, ok bool) {
 	namespace := u.Key.Object.Namespace
 	s, _ := w.Service(namespace, r.to.Name)
 	port, missing := r.servicePort(w, u, s)
 	if missing != nil {
 		out.Route.Action.Direct = &ir.Direct{Status: 503}
-		return out, []projector.Finding{*missing}, true
+		return []projector.Finding{*missing}, true
 	}
 	to := routing.Destination{Host: r.to.Name + "." + namespace, Port: port.Port, From: namespace, Path: u.Key.Field, Text: r.to.Name}
 	defaults := routing.RouteDefaultsOf(w, to)
@@ -55,7 +66,7 @@ func (r *rule) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 	switch {
 	case s == nil:
 		to.Endpoints = true
-	case r.options.serviceAddress:
+	case r.options.serviceAddress, r.options.nginx != nil && r.options.nginx.Backend.ServiceAddress:
 	case defaults.Endpoints != nil:
 		to.Endpoints = *defaults.Endpoints
 	default:
@@ -68,9 +79,16 @@ func (r *rule) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 	if protocol.tls {
 		out.Backend.Upstream.TLS = &ir.ClientTLS{}
 	}
-	found, ok := out.Backend.Resolve(w, to)
-	if !ok {
-		return nil, found, false
+	if r.options.nginx != nil { // it ignores appProtocol
+		b, upstream := r.options.nginx.Backend, &out.Backend.Upstream
+		upstream.Connect, upstream.HTTP2, upstream.TLS = b.Connect, b.HTTP2, b.TLS
+		out.Backend.Secrets, to.Sticky = b.Secrets, b.Sticky
+		if len(b.Secrets) > 0 || b.TLS != nil && b.TLS.SNI != "" {
+			to.Tag = "tls" // only with a tag does the name of the upstream cover its TLS
+		}
+	}
+	if found, ok = out.Backend.Resolve(w, to); !ok {
+		return found, false
 	}
 	out.Backend.AssignOwner(w, to.Host, namespace)
 	out.Target.Host = to.Host
@@ -79,11 +97,11 @@ func (r *rule) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 	route.Match = out.Route.Match
 	route.Timeout = cmp.Or(route.Timeout, new(time.Duration)) // none: downloads and streams take as long as they need
 	route.IdleTimeout = cmp.Or(route.IdleTimeout, new(routing.DefaultIdle))
-	if !protocol.http2 {
+	if !out.Backend.Upstream.HTTP2 {
 		route.Upgrades = []ir.Upgrade{{Protocol: "websocket"}}
 	}
 	out.Route = route
-	return out, found, true
+	return found, true
 }
 
 // servicePort returns the port that the backend names, or a finding. s is nil if the Service does not exist.
@@ -105,6 +123,9 @@ func (r *rule) servicePort(w routing.World, u routing.Unit, s *routing.Service) 
 		}
 		return p.Port == number
 	})
+	if i < 0 && name == "" && r.options.nginx != nil { // it takes a port of the pods too
+		i = slices.IndexFunc(s.Ports, func(p routing.ServicePort) bool { return p.TargetPort == number })
+	}
 	if i >= 0 {
 		return s.Ports[i], nil
 	}

@@ -55,7 +55,7 @@ func ingresses() projector.Kinds {
 	kind.Split = emissary.Split
 	t[gk] = kind
 
-	// A ConfigMap is that of ingress-nginx, or has trust anchors for Gateway API.
+	// A ConfigMap has the settings of a class of ingress-nginx, or trust anchors for Gateway API.
 	t[projector.GroupKind{Kind: "ConfigMap"}] = projector.Kind{OnDemand: true}
 	return t
 }

@@ -60,29 +60,26 @@ func (s *slot) addEnforcer(name string, p *ir.Protection) {
 		s.err = cmp.Or(s.err, err)
 		return
 	}
-	ask := &ir.ExtAuthz{Upstream: p.EnforcerName(), HostHeader: EnforcerStats, Timeout: EnforcerTimeout, ErrorStatus: 500}
 	terms := map[string]*structpb.Value{}
 	describe := func(t CheckType, words string, content ...any) {
 		terms[string(t)] = structpb.NewStringValue(words)
 		terms[string(t)+settingsSuffix] = structpb.NewStringValue(ir.ShortDigest(content...))
 	}
-	ask.AllowedRequest, ask.AllowedUpstream = e.Headers()
-	ask.AllowedRequest = append(ask.AllowedRequest, contextHeaders(e)...)
-	if e.Login != nil || e.Credentials != nil {
-		ask.ErrorStatus = closedStatus
-	}
 	if t, words := authenticationOf(e); t != "" {
-		describe(t, words, e.Tokens, e.Login, e.Credentials)
+		describe(t, words, e.Tokens, e.Login, e.Credentials, e.Subrequest)
 		terms[digestKey] = structpb.NewStringValue(admittedClients(e))
 	}
-	config := s.addBeforeAuth(name+" before", &ir.Route{Auth: ask})
+	config := s.addBeforeAuth(name+" before", &ir.Route{Auth: askEnforcer(p)})
 	service := config.GetHttpService()
 	if service == nil {
 		return // s has the error
 	}
 	var toClient []string
-	if e.Login != nil {
+	if e.Login != nil || e.Subrequest != nil {
 		toClient = []string{"set-cookie"} // of a session that was refreshed
+	}
+	if e.Subrequest != nil {
+		sendAllHeaders(config)
 	}
 	if keys := limitKeys(e); len(keys) > 0 {
 		service.AuthorizationRequest = cmp.Or(service.AuthorizationRequest, &extauthzv3.AuthorizationRequest{})
@@ -90,7 +87,10 @@ func (s *slot) addEnforcer(name string, p *ir.Protection) {
 		if !p.Audit {
 			toClient = append(toClient, limitHeaders...)
 		}
-		describe(CheckRate, limitTerms(e), e.Limits, e.Service, e.Descriptors)
+		describe(CheckRate, limitTerms(e), e.Limits, e.Service, e.Descriptors, e.LimitStatus)
+		if e.LimitStatus != 0 {
+			terms[statusKey] = structpb.NewNumberValue(float64(e.LimitStatus))
+		}
 	}
 	service.AuthorizationResponse.AllowedClientHeadersOnSuccess = exactNames(toClient)
 	config.StatPrefix, config.ShadowMode, config.FilterMetadata = EnforcerStats, p.Audit, &structpb.Struct{Fields: terms}
@@ -99,6 +99,23 @@ func (s *slot) addEnforcer(name string, p *ir.Protection) {
 	if c := e.Credentials; c != nil && c.Sanitize {
 		s.add(name+" after", withoutCredentials(c), nil)
 	}
+}
+
+// askEnforcer returns how a route asks the enforcer of a protection.
+func askEnforcer(p *ir.Protection) *ir.ExtAuthz {
+	e := p.Enforcer
+	ask := &ir.ExtAuthz{Upstream: p.EnforcerName(), HostHeader: EnforcerStats, Timeout: EnforcerTimeout, ErrorStatus: 500}
+	ask.AllowedRequest, ask.AllowedUpstream = e.Headers()
+	ask.AllowedRequest = append(ask.AllowedRequest, contextHeaders(e)...)
+	switch {
+	case e.Subrequest != nil:
+		ask.AddAuthHeaders, ask.AllowedClient = e.Subrequest.Headers, []string{"set-cookie"}
+	case e.Login != nil, e.Credentials != nil:
+		ask.ErrorStatus = closedStatus
+	case e.LimitStatus >= 500: // Envoy takes such an answer for an error
+		ask.ErrorStatus = e.LimitStatus
+	}
+	return ask
 }
 
 // checkComplete returns an error if an enforcer has nothing by which to judge a client's proof.
@@ -117,7 +134,7 @@ func contextHeaders(e *ir.Enforcer) []string {
 	switch {
 	case e.Login != nil:
 		return []string{"cookie", "x-forwarded-proto", fetchModeHeader}
-	case e.Tokens != nil && e.Tokens.Cookie != "", e.Credentials != nil && len(e.Credentials.Cookies) > 0:
+	case e.Subrequest != nil, e.Tokens != nil && e.Tokens.Cookie != "", e.Credentials != nil && len(e.Credentials.Cookies) > 0:
 		return []string{"cookie"}
 	}
 	return nil
@@ -126,11 +143,15 @@ func contextHeaders(e *ir.Enforcer) []string {
 // settingsSuffix makes the key of a check's Settings from that of its Terms.
 const settingsSuffix = "-settings"
 
+// statusKey is the key of PolicyCheck.Status, if that is not 429.
+const statusKey = "status"
+
 // enforcerChecks returns the checks that addEnforcer has described.
 func enforcerChecks(c PolicyCheck, config *extauthzv3.ExtAuthz) (checks []PolicyCheck) {
 	terms := config.GetFilterMetadata().GetFields()
 	c.Digest = terms[digestKey].GetStringValue()
-	for _, t := range []CheckType{CheckToken, CheckLogin, CheckPassword, CheckAPIKey, CheckRate} {
+	c.Status = cmp.Or(uint32(terms[statusKey].GetNumberValue()), 429)
+	for _, t := range []CheckType{CheckToken, CheckLogin, CheckPassword, CheckAPIKey, CheckAuth, CheckRate} {
 		if words, ok := terms[string(t)]; ok {
 			c.Type, c.Terms, c.Settings = t, words.GetStringValue(), terms[string(t)+settingsSuffix].GetStringValue()
 			checks = append(checks, c)
@@ -189,15 +210,21 @@ func enforcerManager(p *ir.Protection) (*hcmv3.HttpConnectionManager, error) {
 		Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{}},
 		Action: &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 200}},
 	}
+	_, forBackend := p.Enforcer.Headers()
 	switch e := p.Enforcer; {
+	case e.Subrequest != nil:
+		admit, forBackend = s.addSubrequest(e.Subrequest), nil // the service sets them
 	case e.Login != nil:
 		s.addLogin(p)
 	case e.Tokens != nil:
 		s.addTokens(*e.Tokens)
 	case e.Credentials != nil:
 		s.addCredentials(e.Credentials)
+		if e.Credentials.Secrets[0].Use == ir.UsePasswords && e.Credentials.Realm == "" {
+			// Envoy would name the URL, and browsers would ask again on each page.
+			admit.ResponseHeadersToAdd = addHeaders([]ir.HeaderValue{{Name: "www-authenticate", Value: `Basic realm=""`}})
+		}
 	}
-	_, forBackend := p.Enforcer.Headers()
 	for _, name := range forBackend {
 		admit.ResponseHeadersToAdd = append(admit.ResponseHeadersToAdd, addHeaders([]ir.HeaderValue{{Name: name, Value: "%REQ(" + name + ")%"}})...)
 	}
@@ -263,6 +290,10 @@ func refusalCounterFor(status, first string) string {
 // authenticationOf returns the check by which an enforcer learns who the client is, and its terms. The type is "" if it has none.
 func authenticationOf(e *ir.Enforcer) (t CheckType, terms string) {
 	switch {
+	case e.Subrequest != nil:
+		_, service, _ := strings.Cut(e.Subrequest.Upstream, "/")
+		service, _, _ = strings.Cut(service, "/")
+		return CheckAuth, "the consent of " + service + e.Subrequest.Path
 	case e.Login != nil:
 		return CheckLogin, tokenTerms(e.Tokens)
 	case e.Tokens != nil:

@@ -117,20 +117,24 @@ func filterConfig(f ir.Filter) (string, message, error) {
 	return name, m, err
 }
 
-// luaDirect returns a Lua filter that answers every request with d. The body is written as decimal escapes, so that nothing
-// in it can be code.
-func luaDirect(d ir.Direct) *luav3.Lua {
+// luaString returns a string of Lua. It has only decimal escapes, so that nothing in it can be code.
+func luaString(text string) string {
 	var quoted strings.Builder
-	for _, b := range []byte(d.Body) {
+	for _, b := range []byte(text) {
 		fmt.Fprintf(&quoted, `\%03d`, b)
 	}
+	return `"` + quoted.String() + `"`
+}
+
+// luaDirect returns a Lua filter that answers every request with d.
+func luaDirect(d ir.Direct) *luav3.Lua {
 	kind := "text/plain"
 	if strings.HasPrefix(strings.TrimSpace(d.Body), "{") {
 		kind = "application/json"
 	}
 	return &luav3.Lua{DefaultSourceCode: inline(fmt.Sprintf(
-		"function envoy_on_request(request)\n  request:respond({[\":status\"] = \"%d\", [\"content-type\"] = \"%s\"}, \"%s\")\nend\n",
-		d.Status, kind, quoted.String()))}
+		"function envoy_on_request(request)\n  request:respond({[\":status\"] = \"%d\", [\"content-type\"] = \"%s\"}, %s)\nend\n",
+		d.Status, kind, luaString(d.Body)))}
 }
 
 func grpcStats(g *ir.GRPCStats) *grpcstatsv3.FilterConfig {

@@ -264,6 +264,7 @@ func retry(r *ir.Retry) (*routev3.RetryPolicy, error) {
 		RetryOn:              r.On,
 		NumRetries:           uint32Value(r.Count),
 		PerTryTimeout:        duration(r.PerTry),
+		PerTryIdleTimeout:    duration(r.PerTryIdle),
 		RetriableStatusCodes: r.StatusCodes,
 	}
 	switch {
@@ -335,9 +336,11 @@ func hashPolicy(h ir.Hash) (*routev3.RouteAction_HashPolicy, error) {
 	}
 	if c := h.Cookie; c != nil {
 		set++
-		out.PolicySpecifier = &routev3.RouteAction_HashPolicy_Cookie_{
-			Cookie: &routev3.RouteAction_HashPolicy_Cookie{Name: c.Name, Path: c.Path, Ttl: duration(c.TTL)},
+		cookie := &routev3.RouteAction_HashPolicy_Cookie{Name: c.Name, Path: c.Path, Ttl: duration(c.TTL)}
+		for _, a := range c.Attributes {
+			cookie.Attributes = append(cookie.Attributes, &routev3.RouteAction_HashPolicy_CookieAttribute{Name: a.Key, Value: a.Value})
 		}
+		out.PolicySpecifier = &routev3.RouteAction_HashPolicy_Cookie_{Cookie: cookie}
 	}
 	if set != 1 {
 		return nil, fmt.Errorf("exactly one of header, source address and cookie, not %d", set)

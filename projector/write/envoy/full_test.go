@@ -58,7 +58,7 @@ func fullProtections() []*ir.Protection {
 			Claims:    []ir.Claim{{Path: []string{"realm", "roles"}, Values: []string{"admin"}}},
 			ToHeaders: []ir.ClaimHeader{{Path: []string{"sub"}, Header: "x-user"}},
 		},
-		Limits:  []ir.Limit{{Requests: 10, Period: time.Second, Key: key}},
+		Limits: []ir.Limit{{Requests: 10, Period: time.Second, Key: key, Burst: 20, Exempt: []string{"10.0.0.0/8"}}}, LimitStatus: 503,
 		Service: &ir.RateLimitService{Upstream: "limits", Domain: "shop", Timeout: time.Second}, Descriptors: []ir.LimitKey{key},
 	}
 	policy := func(name string) ir.Source {
@@ -73,6 +73,10 @@ func fullProtections() []*ir.Protection {
 		{Policy: policy("login"), Enforcer: login},
 		{Policy: policy("passwords"), Enforcer: &ir.Enforcer{Credentials: passwords}},
 		{Policy: policy("keys"), Enforcer: &ir.Enforcer{Credentials: apiKeys}},
+		{Policy: policy("asked"), Enforcer: &ir.Enforcer{Subrequest: &ir.Subrequest{
+			Upstream: "static", Method: "GET", Host: "auth", Path: "/verify", SignIn: "https://$host/start",
+			Headers: []ir.HeaderValue{{Name: "x-why", Value: "test"}}, ToBackend: []string{"x-user"}, AlwaysSetCookie: true,
+		}}},
 	}
 }
 
@@ -133,7 +137,7 @@ func full() config {
 		Name: "everything",
 		Match: ir.Match{
 			Host: "*.shop.example:8443",
-			Path: "/Everything", IgnoreCase: true, GRPC: true,
+			Path: "/Everything", IgnoreCase: true, GRPC: true, Scheme: "http",
 			Headers: []ir.HeaderMatch{
 				{Name: ":method", Value: ir.StringMatch{Exact: "POST"}},
 				{Name: "x-present", Value: ir.StringMatch{Present: true, Invert: true}},
@@ -152,7 +156,7 @@ func full() config {
 		Metadata: source,
 		Timeout:  second, IdleTimeout: second,
 		Retry: &ir.Retry{
-			On: "5xx,retriable-status-codes", Count: ptr(uint32(2)), PerTry: second, StatusCodes: []uint32{429},
+			On: "5xx,retriable-status-codes", Count: ptr(uint32(2)), PerTry: second, PerTryIdle: second, StatusCodes: []uint32{429},
 			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true, Methods: []string{"GET"},
 		},
 		Rewrite: ir.Rewrite{Prefix: ptr("/new"), Host: "inside.example"},
@@ -160,7 +164,7 @@ func full() config {
 		Hash: []ir.Hash{
 			{Header: "x-user"},
 			{SourceIP: true},
-			{Cookie: &ir.HashCookie{Name: "session", Path: "/", TTL: second}},
+			{Cookie: &ir.HashCookie{Name: "session", Path: "/", TTL: second, Attributes: []ir.KeyValue{{Key: "SameSite", Value: "Lax"}}}},
 		},
 		CORS: cors, RateLimits: limits,
 		Upgrades:          []ir.Upgrade{{Protocol: "websocket"}, {Protocol: "spdy/3.1"}},
@@ -187,7 +191,10 @@ func full() config {
 			Match: ir.Match{Path: "/login"}, Action: forward("verified"), Auth: &ir.ExtAuthz{Upstream: "auth", GRPC: true, Timeout: time.Second},
 			AddBeforeAuth: header, DelBeforeAuth: []string{"x-user"},
 		},
-		{Match: ir.Match{Path: "/api"}, Action: forward("static"), Protections: fullProtections(), Compression: []string{"brotli", "gzip", "zstd"}},
+		{
+			Match: ir.Match{Path: "/api"}, Action: forward("static"), Protections: fullProtections(), Compression: []string{"brotli", "gzip", "zstd"},
+			DelOddHeaders: true, NoteSentFor: true,
+		},
 		{Match: ir.Match{Path: "/direct"}, Action: ir.Action{Direct: &ir.Direct{Status: 418, Body: "short and stout"}}},
 	}
 	grpcAuth := []ir.Filter{
@@ -322,7 +329,7 @@ func full() config {
 		}},
 		Secrets: []ir.SecretRef{
 			{Name: "east/shop/web/certificate", Cluster: "east", Namespace: "shop", Secret: "web", Use: ir.UseCertificate, Hosts: []string{"shop.example"}},
-			{Name: "east/shop/ca/ca", Cluster: "east", Namespace: "shop", Secret: "ca", Use: ir.UseCA, CRL: "crl", CRLNamespace: "shop", Shared: true, SizeClass: 64},
+			{Name: "east/shop/ca/ca", Cluster: "east", Namespace: "shop", Secret: "ca", Key: "ca.crt", Use: ir.UseCA, CRL: "crl", CRLNamespace: "shop", Shared: true, SizeClass: 64},
 		},
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"strconv"
 	"strings"
 
+	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	commonlimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	locallimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ratelimit/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -118,7 +120,8 @@ func (s *slot) addLimits(p *ir.Protection) {
 		s.add(headerMutationFilter, &headermutationv3.HeaderMutation{Mutations: changes}, nil)
 	}
 	if len(e.Limits) > 0 {
-		s.add(localLimitFilter, localLimits(e.Limits, e.Service == nil), nil)
+		config, err := localLimits(e)
+		s.add(localLimitFilter, config, err)
 	}
 	if e.Service == nil {
 		return
@@ -134,22 +137,50 @@ func (s *slot) addLimits(p *ir.Protection) {
 	s.add(rateLimitFilter, config, err)
 }
 
-// localLimits returns the filter for the limits that Envoy counts by itself. withHeaders says whether it sets limitHeaders,
-// which a client must get only once.
-func localLimits(limits []ir.Limit, withHeaders bool) *locallimitv3.LocalRateLimit {
+// localLimits returns the filter for the limits that Envoy counts by itself.
+func localLimits(e *ir.Enforcer) (*locallimitv3.LocalRateLimit, error) {
 	all := &corev3.RuntimeFractionalPercent{DefaultValue: &typev3.FractionalPercent{Numerator: 100}}
 	config := &locallimitv3.LocalRateLimit{
 		StatPrefix: EnforcerStats, FilterEnabled: all, FilterEnforced: all, EnableRetryAfterHeader: true,
 		AlwaysConsumeDefaultTokenBucket: wrapperspb.Bool(false), MaxDynamicDescriptors: wrapperspb.UInt32(maxBuckets),
 	}
-	if withHeaders {
+	if e.LimitStatus != 0 {
+		config.Status = &typev3.HttpStatus{Code: typev3.StatusCode(e.LimitStatus)}
+	}
+	if e.Service == nil { // a client must get limitHeaders only once
 		config.EnableXRatelimitHeaders = commonlimitv3.XRateLimitHeadersRFCVersion_DRAFT_VERSION_03
 	}
-	for i, l := range limits {
+	for i, l := range e.Limits {
 		descriptor, entries := descriptorOf("limit", strconv.Itoa(i), l.Key)
-		bucket := &typev3.TokenBucket{MaxTokens: l.Requests, TokensPerFill: wrapperspb.UInt32(l.Requests), FillInterval: durationpb.New(l.Period)}
+		if len(l.Exempt) > 0 {
+			others, err := addressesOutside(l.Exempt)
+			if err != nil {
+				return nil, err
+			}
+			// The request of an exempt client then has no descriptor.
+			descriptor.Actions[0].ActionSpecifier = &routev3.RateLimit_Action_RemoteAddressMatch_{
+				RemoteAddressMatch: &routev3.RateLimit_Action_RemoteAddressMatch{
+					DescriptorKey: entries[0].Key, DescriptorValue: entries[0].Value, AddressMatcher: others,
+				},
+			}
+		}
+		bucket := &typev3.TokenBucket{
+			MaxTokens: max(l.Burst, l.Requests), TokensPerFill: wrapperspb.UInt32(l.Requests), FillInterval: durationpb.New(l.Period),
+		}
 		config.RateLimits = append(config.RateLimits, descriptor)
 		config.Descriptors = append(config.Descriptors, &commonlimitv3.LocalRateLimitDescriptor{Entries: entries, TokenBucket: bucket})
 	}
-	return config
+	return config, nil
+}
+
+func addressesOutside(ranges []string) (*matcherv3.AddressMatcher, error) {
+	m := &matcherv3.AddressMatcher{InvertMatch: true}
+	for _, text := range ranges {
+		r, err := cidrRange(text)
+		if err != nil {
+			return nil, err
+		}
+		m.Ranges = append(m.Ranges, &xdscorev3.CidrRange{AddressPrefix: r.GetAddressPrefix(), PrefixLen: r.GetPrefixLen()})
+	}
+	return m, nil
 }

@@ -3,6 +3,7 @@ package envoy
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -26,6 +27,9 @@ func routeMatch(m ir.Match) (*routev3.RouteMatch, error) {
 	}
 	if m.Host != "" {
 		out.Headers = append(out.Headers, hostMatch(m.Host)...)
+	}
+	if m.Scheme != "" {
+		m.Headers = append(slices.Clip(m.Headers), ir.HeaderMatch{Name: "x-forwarded-proto", Value: ir.StringMatch{Exact: m.Scheme}})
 	}
 	for _, h := range cheapFirst(m.Headers) {
 		hm, err := headerMatch(h)

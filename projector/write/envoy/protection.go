@@ -46,9 +46,9 @@ const policyMark = "_policy/"
 // the form of a route's name, so it belongs to the policy's namespace.
 func RefusalCounter(policy ir.Source, t CheckType, audit bool) string {
 	if audit { // or its counts would pass for refusals once the policy is enforced
-		return ir.Name(policy.Cluster, policy.Namespace, policy.Name, "audit", string(t))
+		return ir.Name(policy.Cluster, policy.Namespace, policy.PolicyName(), "audit", string(t))
 	}
-	return ir.Name(policy.Cluster, policy.Namespace, policy.Name, string(t))
+	return ir.Name(policy.Cluster, policy.Namespace, policy.PolicyName(), string(t))
 }
 
 // refusalStats matches the statistics in which the filters of policies count refusals. One group is the RefusalCounter.
@@ -63,8 +63,11 @@ type slot struct {
 	err     error
 }
 
-// add adds a filter. An inner filter would replace an outer one, so each needs a name of its own.
+// add adds a filter. An inner filter would replace an outer one, so a name that is taken gets a number.
 func (s *slot) add(name string, config message, err error) {
+	if slices.ContainsFunc(s.filters, func(f *corev3.TypedExtensionConfig) bool { return f.GetName() == name }) {
+		name = fmt.Sprint(name, " ", len(s.filters))
+	}
 	var filter *corev3.TypedExtensionConfig
 	if err == nil {
 		filter, err = extension(name, config)
@@ -75,7 +78,7 @@ func (s *slot) add(name string, config message, err error) {
 // addProtection adds the filters of a policy.
 func (s *slot) addProtection(p *ir.Protection) {
 	nameOf := func(t CheckType) string {
-		return policyMark + ir.Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.Name, string(t))
+		return policyMark + ir.Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.PolicyName(), string(t))
 	}
 	statsOf := func(t CheckType) string { return policyMark + RefusalCounter(p.Policy, t, p.Audit) }
 	addList := func(list string, ranges []string) {
@@ -137,7 +140,8 @@ type PolicyCheck struct {
 
 	Rules        *rbacconfigv3.RBAC   // for CheckAddresses
 	MaxBodyBytes int64                // for CheckBodySize
-	Auth         *extauthzv3.ExtAuthz // for CheckAuth
+	Auth         *extauthzv3.ExtAuthz // for CheckAuth, unless an enforcer makes it
+	Status       uint32               // for CheckRate
 	// For the checks of an enforcer, Terms tells people what is asked of a request, and Settings is equal for checks that do the same.
 	// Digest is equal for those that admit the same clients.
 	Terms, Settings, Digest string
@@ -151,7 +155,8 @@ func ChecksOf(f *corev3.TypedExtensionConfig) (checks []PolicyCheck, ok bool) {
 	if !ok || len(parts) != 4 {
 		return nil, false
 	}
-	c := PolicyCheck{Policy: ir.Source{Cluster: parts[0], Kind: "RoutePolicy", Namespace: parts[1], Name: parts[2]}, Type: CheckType(parts[3])}
+	c := PolicyCheck{Policy: ir.Source{Cluster: parts[0], Namespace: parts[1]}, Type: CheckType(parts[3])}
+	c.Policy.Kind, c.Policy.Name = ir.ParsePolicyName(parts[2])
 	config, _ := f.TypedConfig.UnmarshalNew() // nil is no check
 	switch config := config.(type) {
 	case *rbacv3.RBAC:
@@ -198,6 +203,7 @@ func slotUpstreams(setting *anypb.Any) (upstreams []string) {
 // compression.
 func fillRouteSlot(settings map[string]*anypb.Any, r *ir.Route) error {
 	var s slot
+	s.addHeaderFilters(r)
 	for _, p := range r.Protections {
 		s.addProtection(p)
 	}

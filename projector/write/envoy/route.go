@@ -64,6 +64,9 @@ func route(r *ir.Route) (*routev3.Route, error) {
 	aside := headersSetAside(r)
 	for _, p := range r.Protections {
 		aside = append(aside, headersSetAside(&ir.Route{Auth: p.Auth})...)
+		if p.Enforcer != nil && p.Enforcer.Subrequest != nil {
+			aside = append(aside, headersSetAside(&ir.Route{Auth: askEnforcer(p)})...)
+		}
 	}
 	for _, name := range aside {
 		remove = append(remove, asidePrefix+name)
@@ -117,7 +120,7 @@ func direct(d ir.Direct) *routev3.DirectResponseAction {
 // for a filter that the chain does not have is without effect.
 func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 	usualAuth := !r.DisableAuth && r.Auth == nil && len(r.AuthContext) == 0
-	withoutPolicy := len(r.Protections) == 0 && len(r.Compression) == 0
+	withoutPolicy := len(r.Protections) == 0 && len(r.Compression) == 0 && !r.DelOddHeaders && !r.NoteSentFor
 	if usualAuth && withoutPolicy && !r.KeepReplies && r.CORS == nil && len(r.LocalReplies) == 0 {
 		return nil, nil // as most have it
 	}

@@ -39,10 +39,7 @@ func (s *slot) addBeforeAuth(name string, r *ir.Route) *extauthzv3.ExtAuthz {
 	}
 	for _, name := range a.AllowedUpstream { // CGI and its heirs take X_User for X-User
 		spellings := strings.NewReplacer("-", "[-_]", "_", "[-_]").Replace(regexp.QuoteMeta(strings.ToLower(name)))
-		matcher := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: spellings}}}
-		changes = append(changes, &mutationrulesv3.HeaderMutation{
-			Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: matcher}},
-		})
+		changes = append(changes, removeMatching(spellings))
 	}
 	changes = append(changes, headerMutations(keepingLoopCount(r.AddBeforeAuth, r.DelBeforeAuth))...)
 

@@ -169,8 +169,12 @@ type Route struct {
 	AddResponseHeaders []HeaderValue
 	DelRequestHeaders  []string
 	DelResponseHeaders []string
-	DisableAuth        bool
-	AuthContext        map[string]string
+	// DelOddHeaders removes the request headers whose names have more than letters, digits and hyphens, before any check.
+	DelOddHeaders bool
+	// NoteSentFor makes the format SentFor work in AddRequestHeaders.
+	NoteSentFor bool
+	DisableAuth bool
+	AuthContext map[string]string
 	// Protections are those of its policies, the outermost first. They come before Auth.
 	Protections []*Protection
 	// Compression lists the encodings for answers, the preferred one first: "gzip", "brotli" or "zstd".
@@ -186,6 +190,9 @@ type Route struct {
 	KeepReplies bool
 	BufferLimit *uint32 // bytes of a request's body that are kept for retries; nil means the proxy's default
 }
+
+// SentFor is the format for X-Forwarded-For as the proxy got it, without the address that the proxy has appended.
+const SentFor = "%DYNAMIC_METADATA(sent:for)%"
 
 // The names of the routes that keep requests from getting past a protection.
 const (
@@ -225,6 +232,8 @@ type Match struct {
 	Headers []HeaderMatch
 	Query   []HeaderMatch // by parameter name
 	GRPC    bool          // match gRPC requests only
+	// Scheme is "https" for secure requests only, "http" for the others, and "" for all.
+	Scheme string
 	// Fraction matches this share of the requests. Nil means all. The proxy draws one random value
 	// per request, so cumulative fractions on successive routes split traffic.
 	Fraction *Fraction
@@ -319,6 +328,7 @@ type Retry struct {
 	On            string // the proxy's conditions, separated by commas
 	Count         *uint32
 	PerTry        *time.Duration
+	PerTryIdle    *time.Duration // how long an upstream may be quiet, once it has the whole request
 	StatusCodes   []uint32
 	BackoffBase   *time.Duration
 	BackoffMax    *time.Duration
@@ -348,6 +358,7 @@ type Hash struct {
 type HashCookie struct {
 	Name, Path string
 	TTL        *time.Duration
+	Attributes []KeyValue // further ones, such as SameSite
 }
 
 // CORS answers cross-origin requests.
@@ -374,7 +385,7 @@ type RateLimitAction struct {
 	Header                                           *HeaderEntry
 }
 
-// KeyValue is a fixed descriptor entry.
+// KeyValue is a fixed descriptor entry, or an attribute of a cookie.
 type KeyValue struct{ Key, Value string }
 
 // HeaderEntry is a descriptor entry from a request header.
@@ -709,6 +720,9 @@ const (
 	FilesSeparator = "|"
 )
 
+// EveryKey is a value of SecretRef.Key.
+const EveryKey = "*"
+
 // SecretRef identifies a certificate, trust anchors or keys. It is a need of a snapshot, which
 // the live data answers. Its name is "<cluster>/<namespace>/<secret>/<use>", as written by Name.
 type SecretRef struct {
@@ -720,7 +734,10 @@ type SecretRef struct {
 	// Hosts lists the host names that the certificate must cover. While a new certificate does not,
 	// the live data keeps the previous one.
 	Hosts []string `json:"hosts,omitempty"`
-	// CRL names a second Secret, with a crl.pem.
+	// Key, unless it is "", is the only key of the Secret that is read. It is part of the name. For UsePasswords, EveryKey
+	// means that each key is a user, whose hash it has.
+	Key string `json:"key,omitempty"`
+	// CRL names a second Secret, with a crl.pem or a ca.crl.
 	CRL string `json:"crl,omitempty"`
 	// CRLNamespace is the namespace of the CRL. "" means Namespace.
 	CRLNamespace string `json:"crlNamespace,omitempty"`

@@ -32,10 +32,33 @@ type Enforcer struct {
 	Login       *Login
 	Credentials *Credentials
 
-	Limits []Limit
+	Limits      []Limit
+	LimitStatus uint32 // of the answer beyond Limits; 0 means 429
 	// Service, unless it is nil, is asked about each of Descriptors.
 	Service     *RateLimitService
 	Descriptors []LimitKey
+
+	// Subrequest, unless it is nil, is the only check.
+	Subrequest *Subrequest
+}
+
+// Subrequest asks a service about each request, as nginx's auth_request does. The service gets the client's headers, and no body.
+// Any 2xx admits the request, 401 and 403 are passed on, and all else answers 500. ExtAuthz cannot do this: it keeps the
+// request's method, and takes only 200.
+type Subrequest struct {
+	Upstream, Method, Host string
+	// Path has the query too. SignIn, unless it is "", is the URL to which 401 redirects. Both may have RequestVariables.
+	Path, SignIn string
+	// Headers are set for the service, and ToBackend are those that it sets for the backend, in lower case.
+	Headers   []HeaderValue
+	ToBackend []string
+	// AlwaysSetCookie passes the service's cookies to the client with refusals too.
+	AlwaysSetCookie bool
+}
+
+// RequestVariables are the names that may follow a "$" in the URLs of a Subrequest. They mean what they do in nginx.
+var RequestVariables = []string{
+	"scheme", "host", "http_host", "request_method", "request_uri", "escaped_request_uri", "uri", "args", "is_args", "remote_addr",
 }
 
 // Needs returns the keys that the edge has to supply.
@@ -58,6 +81,8 @@ func (e *Enforcer) Needs() (needs []SecretRef) {
 // backend. All are in lower case.
 func (e *Enforcer) Headers() (read, set []string) {
 	switch {
+	case e.Subrequest != nil:
+		set = e.Subrequest.ToBackend
 	case e.Login != nil && e.Login.ForwardAccessToken:
 		set = []string{"authorization"}
 	case e.Login != nil:
@@ -135,6 +160,8 @@ type Limit struct {
 	Requests uint32
 	Period   time.Duration
 	Key      LimitKey
+	Burst    uint32   // how many may come at once; 0 means Requests
+	Exempt   []string // ranges of clients' addresses that are not counted
 }
 
 // LimitKey has the properties by which requests count together.
@@ -168,7 +195,26 @@ func (p *Protection) EnforcerName() string {
 	if p.Audit { // its refusals have other counters
 		parts = append(parts, "audit")
 	}
-	return EnforcerPrefix + Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.Name, ShortDigest(parts...))
+	return EnforcerPrefix + Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.PolicyName(), ShortDigest(parts...))
+}
+
+// usualPolicy is the kind of the objects whose protections go by their name alone.
+const usualPolicy = "RoutePolicy"
+
+// PolicyName returns a name for an object with protections, which no object of another kind in its namespace has.
+func (s Source) PolicyName() string {
+	if s.Kind == usualPolicy {
+		return s.Name
+	}
+	return s.Kind + "~" + s.Name
+}
+
+// ParsePolicyName is the inverse of PolicyName.
+func ParsePolicyName(text string) (kind, name string) {
+	if kind, name, ok := strings.Cut(text, "~"); ok {
+		return kind, name
+	}
+	return usualPolicy, text
 }
 
 // ShortDigest returns 32 hexadecimal digits that identify parts of the model.

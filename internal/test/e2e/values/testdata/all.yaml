@@ -5,7 +5,6 @@ ingressClass: {name: mark-ingress-class, default: true}
 hub:
   env: [{name: OTEL_SERVICE_NAME, value: mark-hub-env}]
 collector:
-  ingressNginxConfigMap: mark-nginx/mark-controller
   webhook: {enabled: true}
   env: [{name: A, value: mark-collector-env}]
   podAnnotations: {a: mark-collector-annotation}
