@@ -13,7 +13,8 @@ import (
 
 func TestVerdict(t *testing.T) {
 	ingress := func(name, class, annotations string) string {
-		return strings.NewReplacer("NAME", name, "CLASS", class, "ANNOTATIONS", annotations, "@", "nginx.ingress.kubernetes.io/").Replace(`
+		annotations = strings.ReplaceAll(annotations, "@", "nginx.ingress.kubernetes.io/")
+		return strings.NewReplacer("NAME", name, "CLASS", class, "ANNOTATIONS", annotations).Replace(`
 ---
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: NAME, annotations: {ANNOTATIONS}}, spec: {ingressClassName: CLASS,
  rules: [{host: NAME.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}`)

@@ -165,12 +165,12 @@ func TestTeamsInAClassOfIngressNginx(t *testing.T) {
 			"", []string{in("a/web", "a.test", "/web"), in("a/api", "a.test", "/api", "use-regex: 'true'")},
 			map[string]string{"http://a.test/WEBSITE": "web.a", "http://a.test/Api": "api.a"},
 		},
-		"use-regex of a stranger changes nothing": {
+		"use-regex of a stranger gets only what nobody has": {
 			"", []string{in("a/web", "a.test", "/web"), in("b/evil", "a.test", "'/.*|/x/longer'", "use-regex: 'true'")},
-			map[string]string{"http://a.test/web": "web.a", "http://a.test/WEBSITE": "404"},
+			map[string]string{"http://a.test/web": "web.a", "http://a.test/web/x/longer": "web.a", "http://a.test/WEBSITE": "evil.b"},
 		},
-		"an alias takes no hostname": {
-			"", []string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/admin", "server-alias: a.test")},
+		"an alias takes no path of another team": {
+			"", []string{in("a/web", "a.test", "/admin"), in("b/evil", "b.test", "/admin", "server-alias: a.test")},
 			map[string]string{"http://a.test/admin": "web.a", "http://b.test/admin": "evil.b"},
 		},
 		"nor does a wildcard or a regular expression": {
