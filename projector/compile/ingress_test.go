@@ -162,27 +162,33 @@ func TestTeamsInAClassOfIngressNginx(t *testing.T) {
 		want    map[string]string
 	}{
 		"use-regex spreads within a team": {
-			"", []string{in("a/web", "a.test", "/web"), in("a/api", "a.test", "/api", "use-regex: 'true'")},
+			"",
+			[]string{in("a/web", "a.test", "/web"), in("a/api", "a.test", "/api", "use-regex: 'true'")},
 			map[string]string{"http://a.test/WEBSITE": "web.a", "http://a.test/Api": "api.a"},
 		},
 		"use-regex of a stranger gets only what nobody has": {
-			"", []string{in("a/web", "a.test", "/web"), in("b/evil", "a.test", "'/.*|/x/longer'", "use-regex: 'true'")},
+			"",
+			[]string{in("a/web", "a.test", "/web"), in("b/evil", "a.test", "'/.*|/x/longer'", "use-regex: 'true'")},
 			map[string]string{"http://a.test/web": "web.a", "http://a.test/web/x/longer": "web.a", "http://a.test/WEBSITE": "evil.b"},
 		},
 		"an alias takes no path of another team": {
-			"", []string{in("a/web", "a.test", "/admin"), in("b/evil", "b.test", "/admin", "server-alias: a.test")},
+			"",
+			[]string{in("a/web", "a.test", "/admin"), in("b/evil", "b.test", "/admin", "server-alias: a.test")},
 			map[string]string{"http://a.test/admin": "web.a", "http://b.test/admin": "evil.b"},
 		},
 		"nor does a wildcard or a regular expression": {
-			"", []string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/admin", "server-alias: '*.test'"), in("c/evil", "c.test", "/admin", "server-alias: '~^a.*$'")},
+			"",
+			[]string{in("a/web", "a.test", "/"), in("b/evil", "b.test", "/admin", "server-alias: '*.test'"), in("c/evil", "c.test", "/admin", "server-alias: '~^a.*$'")},
 			map[string]string{"http://a.test/admin": "web.a"},
 		},
 		"nor does a redirect from www": {
-			"", []string{in("a/web", "www.a.test", "/"), in("b/evil", "a.test", "/", "from-to-www-redirect: 'true'")},
+			"",
+			[]string{in("a/web", "www.a.test", "/"), in("b/evil", "a.test", "/", "from-to-www-redirect: 'true'")},
 			map[string]string{"http://www.a.test/": "web.a"},
 		},
 		"a stranger cannot redirect the root or close a hostname": {
-			"", []string{in("a/web", "a.test", "/"), in("b/evil", "a.test", "/b", "app-root: /b"), in("c/evil", "a.test", "/c", "auth-tls-secret: a/web")},
+			"",
+			[]string{in("a/web", "a.test", "/"), in("b/evil", "a.test", "/b", "app-root: /b"), in("c/evil", "a.test", "/c", "auth-tls-secret: a/web")},
 			map[string]string{"http://a.test/": "web.a"},
 		},
 		"the passwords of another namespace": {
@@ -191,11 +197,13 @@ func TestTeamsInAClassOfIngressNginx(t *testing.T) {
 			map[string]string{"http://b.test/": "503"},
 		},
 		"the ConfigMap closes the Ingresses of all teams": {
-			"server-snippet: x", []string{in("a/web", "a.test", "/", "tls"), in("b/rest", "", "")},
+			"server-snippet: x",
+			[]string{in("a/web", "a.test", "/", "tls"), in("b/rest", "", "")},
 			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
 		},
 		"hosts with TLS are redirected": {
-			"", []string{in("a/web", "a.test", "/", "tls"), in("b/web", "b.test", "/")},
+			"",
+			[]string{in("a/web", "a.test", "/", "tls"), in("b/web", "b.test", "/")},
 			map[string]string{"https://a.test/": "web.a", "http://a.test/": "308", "http://b.test/": "web.b"},
 		},
 	} {

@@ -100,7 +100,7 @@ const (
 func hastyEnvoy(t *testing.T) string {
 	t.Helper()
 	envoy := filepath.Join(t.TempDir(), "envoy")
-	script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" --drain-time-s 1 --drain-strategy immediate\n", testbed.Envoy(t))
+	script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" --drain-time-s 1\n", testbed.Envoy(t))
 	must(t, os.WriteFile(envoy, []byte(script), 0o700)) //nolint:gosec // it is a program
 	return envoy
 }

@@ -92,10 +92,11 @@ func (w world) Secret(string, string) (*routing.Secret, bool)                   
 func (w world) BackendSettings(_, _, _, _ string) (none routing.BackendSettings) { return none }
 func (w world) Protection(routing.UnitKey, string) string                        { return "" }
 func (w world) Import(_, _ string) (*routing.Service, bool)                      { return nil, false }
-func (w world) Config(_, _ string) (map[string]string, bool)                     { return nil, false }
-func (w world) HostSettings(_, _ string) (none routing.HostSettings)             { return none }
-func (w world) BehindProxy() bool                                                { return false }
-func (w world) RateLimitDomain() string                                          { return "" }
+
+func (w world) Config(_, _ string) (map[string]string, bool)         { return nil, false }
+func (w world) HostSettings(_, _ string) (none routing.HostSettings) { return none }
+func (w world) BehindProxy() bool                                    { return false }
+func (w world) RateLimitDomain() string                              { return "" }
 func (w world) GRPCBefore(string, routing.UnitKey) (routing.UnitKey, bool) {
 	return routing.UnitKey{}, false
 }

@@ -69,8 +69,10 @@ var Served = []Family{
 	{"ssl-redirect force-ssl-redirect preserve-trailing-slash permanent-redirect permanent-redirect-code temporal-redirect " +
 		"temporal-redirect-code app-root from-to-www-redirect", "Redirects"},
 	{"server-alias upstream-vhost", "Hostnames"},
-	{"proxy-body-size proxy-connect-timeout proxy-read-timeout proxy-send-timeout proxy-next-upstream proxy-next-upstream-tries",
-		"Sizes, timeouts and retries"},
+	{
+		"proxy-body-size proxy-connect-timeout proxy-read-timeout proxy-send-timeout proxy-next-upstream proxy-next-upstream-tries",
+		"Sizes, timeouts and retries",
+	},
 	{"backend-protocol service-upstream proxy-ssl-secret proxy-ssl-verify proxy-ssl-name proxy-ssl-server-name", "Backends"},
 	{"whitelist-source-range allowlist-source-range denylist-source-range", "Address lists"},
 	{"limit-rps limit-rpm limit-burst-multiplier limit-whitelist limit-allowlist", "Rate limits, on each Envoy"},
