@@ -49,8 +49,10 @@ func (t Trouble) ShownBy(a Answers) Trouble {
 // pace compares the durations of a route's newest answers with its usual ones.
 type pace struct {
 	usual, recent durations
-	slowSince     time.Time // zero unless the route is slow
-	bound         int       // see Trouble
+	// previous is the batch before recent. It becomes usual only after the next quick one, because slowness may have begun in it.
+	previous  durations
+	slowSince time.Time // zero unless the route is slow
+	bound     int       // see Trouble
 	// The revisions with which the recent batch began, the last quick one began, and the first slow one ended.
 	recentWith, quickWith, slowWith uint64
 }
@@ -96,13 +98,16 @@ func (p *pace) add(a Answers, first, last uint64, now time.Time) {
 		if p.slowSince.IsZero() {
 			p.slowSince, p.slowWith = now, last
 		}
-		p.bound = i
+		p.bound, p.previous = i, durations{}
 		if now.Sub(p.slowSince) >= slowBecomesUsual {
 			*p = pace{usual: batch}
 		}
 		return // slow answers must not become usual meanwhile
 	}
 	p.slowSince, p.bound, p.quickWith = time.Time{}, 0, cmp.Or(p.recentWith, p.quickWith)
+	if p.usual.requests >= paceBatch {
+		batch, p.previous = p.previous, batch
+	}
 	p.usual.add(batch.requests, batch.slower)
 	if p.usual.requests > paceMemory {
 		p.usual.requests /= 2

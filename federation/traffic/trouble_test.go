@@ -15,6 +15,7 @@ func TestTroubles(t *testing.T) {
 		refused = traffic.Answers{Requests: 10, ClientErrors: 10}
 		oneSlow = traffic.Answers{Requests: 10, Slower: [3]uint64{1, 1, 1}}
 		slow    = traffic.Answers{Requests: 10, Slower: [3]uint64{9, 8, 0}}
+		partly  = traffic.Answers{Requests: 10, Slower: [3]uint64{4, 4, 0}}
 		none    = traffic.Answers{}
 	)
 	at := func(sample int) time.Time {
@@ -34,6 +35,7 @@ func TestTroubles(t *testing.T) {
 		"a single failure":            {[]traffic.Answers{{Requests: 1, ServerErrors: 1}}, traffic.Trouble{}},
 		"refusals":                    {[]traffic.Answers{well, refused}, traffic.Trouble{}},
 		"slowed down":                 {[]traffic.Answers{well, oneSlow, slow, slow}, traffic.Trouble{SlowSince: at(2), Bound: 1}},
+		"slowed down within a sample": {[]traffic.Answers{well, partly, slow}, traffic.Trouble{SlowSince: at(2), Bound: 1}},
 		"quick again":                 {[]traffic.Answers{well, slow, well}, traffic.Trouble{}},
 		"always slow":                 {[]traffic.Answers{slow, slow, slow}, traffic.Trouble{}},
 		"slow for over an hour":       {append([]traffic.Answers{well}, slices.Repeat([]traffic.Answers{slow}, 150)...), traffic.Trouble{}},
