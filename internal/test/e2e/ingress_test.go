@@ -71,7 +71,7 @@ func TestIngressProtections(t *testing.T) {
 	s.Ready()
 	s.Served(mapped)
 	s.closedRoute(root)
-	s.Finding("IngressClass/chancery", "CHY0030", "cannot be read")
+	s.Finding("IngressClass", "CHY0030", "cannot be read")
 
 	configure("use-gzip: 'true'")
 	s.Served(root)
