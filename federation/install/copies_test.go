@@ -86,8 +86,8 @@ func TestAnEditOfACopyWaitsForItsBackend(t *testing.T) {
 		return k
 	}
 	const gatewayAPI, service = "gateway.networking.k8s.io/v1", `{"clusterIP":"10.0.0.1","ports":[{"port":80}]}`
-	route := func(backend string, port int) ledger.ObjectKey {
-		spec := fmt.Sprintf(`{"parentRefs":[{"name":"edge"}],"rules":[{"backendRefs":[{"name":%q,"port":%d}]}]}`, backend, port)
+	route := func(backend string) ledger.ObjectKey {
+		spec := fmt.Sprintf(`{"parentRefs":[{"name":"edge"}],"rules":[{"backendRefs":[{"name":%q,"port":80}]}]}`, backend)
 		return put("east", gatewayAPI, "HTTPRoute", "web", spec)
 	}
 	expect := func(k ledger.ObjectKey, missing string) {
@@ -99,11 +99,10 @@ func TestAnEditOfACopyWaitsForItsBackend(t *testing.T) {
 	put("east", gatewayAPI, "GatewayClass", "edge", fmt.Sprintf(`{"controllerName":%q}`, gateway.Controller))
 	put("east", gatewayAPI, "Gateway", "edge", `{"gatewayClassName":"edge","listeners":[{"name":"http","port":9000,"protocol":"HTTP"}]}`)
 	put("east", "v1", "Service", "web", service)
-	expect(route("web", 80), "")
-	expect(route("web", 8080), "port 8080 of Service shop/web")
+	expect(route("web"), "")
 
 	s.script("apply shop/cart v2 {service: wbe}")
-	k := route("next", 80)
+	k := route("next")
 	expect(k, "Service shop/next")
 	expect(parseLine(t, "why").parseKey("shop/cart"), "Service shop/wbe")
 	put("west", "v1", "Service", "next", service)

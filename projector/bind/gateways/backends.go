@@ -1,7 +1,6 @@
 package gateways
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -205,9 +204,6 @@ func (bs *backends) resolve(ref gateway.Reference, c callOptions) *routing.Backe
 		}
 		if refused.code == projector.CodeNoService && !c.mirror {
 			f.WaitsFor = ref.Kind + " " + ref.Namespace + "/" + ref.Name
-		}
-		if refused.code == projector.CodeNoPort && !c.mirror {
-			f.WaitsFor = fmt.Sprintf("port %d of %s %s/%s", ref.Port, ref.Kind, ref.Namespace, ref.Name)
 		}
 		gateway.Fail(bs.notes, f, gatewayv1.RouteConditionResolvedRefs, refused.reason)
 	}

@@ -44,7 +44,7 @@ func TestPasswords(t *testing.T) {
 		expect(t, c.ask("GET /audit", "X-User: root"), served, "!X-User")
 	})
 	for _, kind := range kinds {
-		eventually(t, s.refusals, "east/default/audit-"+strings.ToLower(kind)+"/basic-auth:1")
+		eventually(t, s.refusals, "east/default/audit-"+strings.ToLower(kind)+"/audit/basic-auth:1")
 	}
 }
 

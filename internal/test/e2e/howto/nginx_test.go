@@ -103,7 +103,7 @@ func machineIP(t *testing.T) string {
 			return n.IP.String()
 		}
 	}
-	t.Skip("it needs an IPv4 address outside the loopback range")
+	t.Fatal("it needs an IPv4 address outside the loopback range; add one with: ip address add 192.0.2.1/32 dev lo")
 	return ""
 }
 
