@@ -526,7 +526,8 @@ func TestAnchors(t *testing.T, source func(t *testing.T) Fixture) *Rig {
 				if strings.Contains(string(v.Data), "c2VjcmV0") {
 					return fmt.Errorf("%s is recorded as %s", k, v.Data)
 				}
-				if strings.Contains(string(v.Data), "trustAnchors") {
+				ofThisTest := k.Name == "first" || k.Name == "second" // the source may have others that are referred to
+				if ofThisTest && strings.Contains(string(v.Data), "trustAnchors") {
 					names = append(names, k.Name)
 				}
 			}
