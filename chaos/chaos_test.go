@@ -219,3 +219,20 @@ func TestRunStops(t *testing.T) {
 		t.Errorf("err = %v", err)
 	}
 }
+
+// TestSeedsThatBroke runs seeds that each showed a fault. They show it for as long as the simulator draws the same.
+func TestSeedsThatBroke(t *testing.T) {
+	for fault, seed := range map[string]uint64{
+		"a deletion without effect kept its whole rollout from staying in a ring":    91000061,
+		"a new hub left a gap after its predecessor had halted the heir":             91000192,
+		"a stream of new suspects kept older ones from their trial":                  91000141,
+		"a Host that had TLS in one cluster served only that cluster's routes there": 91000595,
+	} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			if r := run(t, chaos.Options{Seed: seed, Steps: 1000}); r.Violation != nil {
+				explain(t, r)
+			}
+		})
+	}
+}

@@ -213,6 +213,7 @@ func (c *watch) findSteady(pos ledger.Position) {
 			continue
 		}
 		r, valid := w.routeOf(o)
+		written := r
 		service := ledger.ObjectKey{Cluster: k.Cluster, Kind: "Service", Namespace: k.Namespace, Name: "service"}
 		lacksBackend := w.plan.gateway && c.f.holds.served[service] == nil // a Mapping falls back to DNS
 		if !valid || r.flaw != flawless || lacksBackend {                  // the last good version may be served instead, or a hold's
@@ -233,7 +234,10 @@ func (c *watch) findSteady(pos ledger.Position) {
 			heirs[q] = map[ledger.ObjectKey]ledger.Position{}
 		}
 		steady[q], heirs[q][k] = since, cmp.Or(c.heirs[q][k], pos)
-		if (!last.canAnswer(r) || !first.canAnswer(r)) && c.waitsForPerson(k, o) {
+		if !valid {
+			written = r // nothing will replace the last good version
+		}
+		if (!last.canAnswer(written) || !first.canAnswer(written)) && c.waitsForPerson(k, o) {
 			c.needsPerson[k] = pos
 		}
 	}

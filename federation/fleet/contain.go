@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -112,6 +113,12 @@ func (p *pass) obstacle(b *batch, rings selection.Rings, along selection.Version
 	return Wait{}
 }
 
+// isContained reports whether a batch is self-contained as it is.
+func (p *pass) isContained(b *batch, rings selection.Rings) bool {
+	rest, along := p.uncover(b, rings)
+	return p.obstacle(b, rest, along).Reason == 0
+}
+
 // blocked returns a small set of a batch's changes that must wait so that the rest is self-contained, and notes in
 // p.delayed that their wait has a time limit. w is the reason, as obstacle returned it; with HeirFailed there is no limit.
 func (p *pass) blocked(b *batch, rings selection.Rings, w Wait) selection.Versions {
@@ -120,8 +127,7 @@ func (p *pass) blocked(b *batch, rings selection.Rings, w Wait) selection.Versio
 		keys = fewest(keys, func(some []ledger.ObjectKey) bool {
 			part := *b
 			part.changes = without(b.changes, among(b.changes, some))
-			rest, along := p.uncover(&part, rings)
-			return p.obstacle(&part, rest, along).Reason == 0
+			return p.isContained(&part, rings)
 		})
 	}
 	blocked := among(b.changes, keys)
@@ -131,14 +137,15 @@ func (p *pass) blocked(b *batch, rings selection.Rings, w Wait) selection.Versio
 	return blocked
 }
 
-// mayProtect reports whether an object has no routes in its wanted version or in any ring, so that it may be a protection
+// mayProtect reports whether an object is wanted or in a ring, and has no routes there, so that it may be a protection
 // of other objects' routes. Its change is never separated from the changes of its tenant's routes.
 func (p *pass) mayProtect(k ledger.ObjectKey) bool {
 	versions := []*projector.Object{p.wanted.Of(k, p.sourceOf), p.rings.Last.Of(k, p.sourceOf)}
 	if r, inRollout := p.rings.Carrying(k); inRollout {
 		versions = append(versions, r.Changes[k])
 	}
-	return !slices.ContainsFunc(versions, func(o *projector.Object) bool { return kinds.All.Routes(o) > 0 })
+	versions = slices.DeleteFunc(versions, func(o *projector.Object) bool { return o == nil })
+	return len(versions) > 0 && !slices.ContainsFunc(versions, func(o *projector.Object) bool { return kinds.All.Routes(o) > 0 })
 }
 
 // expected returns the pending versions that a tenant's changes may wait for as their heirs. It leaves out blocked versions,
@@ -298,8 +305,11 @@ func (p *pass) recall(r selection.Rollout) {
 func (p *pass) opensGap(r selection.Rollout) bool {
 	later := p.expected(p.running[r.ID].tenant)
 	for i := range r.Ring + 1 {
-		was, is := p.before[min(i, len(p.before)-1)], p.rings.Ring(i, p.sourceOf)
-		if effect.Gap(was.Snapshot, p.compile(is).Snapshot, p.snapshot(is, later)) != "" {
+		was, is := p.before[min(i, len(p.before)-1)].Snapshot, p.rings.Ring(i, p.sourceOf)
+		if stored := p.stored[i]; stored != nil {
+			was = cmp.Or(stored(), was)
+		}
+		if effect.Gap(was, p.compile(is).Snapshot, p.snapshot(is, later)) != "" {
 			return true
 		}
 	}
@@ -310,10 +320,6 @@ func (p *pass) opensGap(r selection.Rollout) bool {
 // waiting for it have reached the last ring.
 func (p *pass) heirsCanCompleteWithout(b *batch, id uint64) bool {
 	after := p.rings.Without(id)
-	isContained := func(b *batch, rings selection.Rings) bool {
-		rest, along := p.uncover(b, rings)
-		return p.obstacle(b, rest, along).Reason == 0
-	}
 	// An older rollout that waits for this one is recalled, and one that removes nothing has no heirs. These cost no compile.
 	for _, other := range after.Rollouts {
 		is := p.running[other.ID]
@@ -321,13 +327,13 @@ func (p *pass) heirsCanCompleteWithout(b *batch, id uint64) bool {
 			after = after.Complete(other, p.sourceOf)
 		}
 	}
-	if isContained(b, after) {
+	if p.isContained(b, after) {
 		return true
 	}
 	for _, other := range after.Rollouts {
 		is := p.running[other.ID]
 		theirs := &batch{lane: is.lane, changes: other.Changes, underWay: true, passedFirstRing: other.Ring > 0}
-		if !is.needsPerson(b.tenant) && isContained(theirs, after.Without(other.ID)) {
+		if !is.needsPerson(b.tenant) && p.isContained(theirs, after.Without(other.ID)) {
 			after = after.Complete(other, p.sourceOf)
 		}
 	}
@@ -335,12 +341,12 @@ func (p *pass) heirsCanCompleteWithout(b *batch, id uint64) bool {
 	for _, waiting := range p.batches() {
 		_, queued := p.queuedBehind(waiting, after)
 		followsThis := waiting.tenant == b.tenant || selection.Overlap(waiting.changes, b.changes)
-		if !queued && !followsThis && isContained(waiting, after) {
+		if !queued && !followsThis && p.isContained(waiting, after) {
 			after = after.Superseded(waiting.changes)
 			after.Last = after.Last.With(common(waiting.changes, expected), p.sourceOf)
 		}
 	}
-	return isContained(b, after)
+	return p.isContained(b, after)
 }
 
 // unjudgedEffect returns the present effect of a running rollout, if one of its routes now takes requests that had a route,

@@ -46,6 +46,7 @@ type pass struct {
 	// last is the last ring before the pass. before has all rings, and ends with it. One that is not known is nil.
 	last   *known
 	before []*known
+	stored map[int]func() *projector.Snapshot // reads the snapshot of each ring that is not known; it may return nil
 	// drift has the versions at the start of the pass, where the source has changed since.
 	drift selection.Selection
 

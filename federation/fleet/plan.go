@@ -158,10 +158,14 @@ func (c *Core) copyInputs(p *pass) {
 		p.basis.continues = true
 		involved = append(involved, last.good, last.selection)
 	}
-	for _, ring := range c.decided().Target.Rings {
+	p.stored = map[int]func() *projector.Snapshot{}
+	for i, ring := range c.decided().Target.Rings {
 		r := c.known[ring.Revision]
 		if r != nil {
 			r = &known{Compiled: r.Compiled, selection: maps.Clone(r.selection)}
+		} else {
+			// The hub before this one may have halted a rollout, and stopped before it took the changes out of the ring.
+			p.stored[i], p.withdrawn = c.storedSnapshot(ring.Fingerprint), true
 		}
 		p.before = append(p.before, r)
 	}

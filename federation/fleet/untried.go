@@ -164,18 +164,14 @@ type restorePoint struct {
 
 // restorePointOf returns the restore point of a hold.
 func (c *Core) restorePointOf(hold *federation.ActiveHold) restorePoint {
-	f, snapshots := c.decided(), c.cfg.Snapshots
+	f := c.decided()
 	for r := range f.Revisions.Backward() {
 		if !r.Served || r.Position > hold.Hold.Position {
 			continue
 		}
-		fingerprint := r.Fingerprint
+		// Without the snapshot, the versions alone decide.
 		return restorePoint{
-			compiledAt: r.Position, position: hold.Hold.Position, overrides: f.OverridesOf(r.Revision),
-			snapshot: sync.OnceValue(func() *projector.Snapshot {
-				s, _ := snapshots.Get(fingerprint) // without it, the versions alone decide
-				return s
-			}),
+			compiledAt: r.Position, position: hold.Hold.Position, overrides: f.OverridesOf(r.Revision), snapshot: c.storedSnapshot(r.Fingerprint),
 		}
 	}
 	point := restorePoint{snapshot: func() *projector.Snapshot { return nil }}
@@ -183,6 +179,15 @@ func (c *Core) restorePointOf(hold *federation.ActiveHold) restorePoint {
 		point.compiledAt = hold.Hold.Position // it is older than the revisions in memory
 	}
 	return point
+}
+
+// storedSnapshot returns a function by which a pass reads a snapshot when it needs it. That returns nil if it is not stored.
+func (c *Core) storedSnapshot(fingerprint projector.Fingerprint) func() *projector.Snapshot {
+	snapshots := c.cfg.Snapshots
+	return sync.OnceValue(func() *projector.Snapshot {
+		s, _ := snapshots.Get(fingerprint) // old ones are not kept
+		return s
+	})
 }
 
 // notRestored removes from keys the objects that the given compile serves just as a rollback's restore point did.

@@ -191,12 +191,15 @@ func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, mayTr
 	if len(ready) == 0 {
 		return changed
 	}
-	s.trial, s.retry = s.first(ready), nil
+	s.trial, s.retry = s.first(ready, now), nil
 	return true
 }
 
+// overdueAfter is how long a group lets others go first. Otherwise a stream of new failures could keep it waiting for good.
+const overdueAfter = time.Minute
+
 // first returns the group among ready whose suspects are tried next.
-func (s *Search) first(ready []*group) *group {
+func (s *Search) first(ready []*group, now time.Time) *group {
 	if slices.Contains(ready, s.retry) {
 		return s.retry
 	}
@@ -213,7 +216,10 @@ func (s *Search) first(ready []*group) *group {
 		halved[g.suspects[0].Tenant] = max(halved[g.suspects[0].Tenant], g.halved)
 	}
 	rank := func(g *group) int {
-		if !g.ofOneTenant() {
+		switch {
+		case now.Sub(g.failure.At) >= overdueAfter:
+			return -1
+		case !g.ofOneTenant():
 			return 0
 		}
 		return halved[g.suspects[0].Tenant]
