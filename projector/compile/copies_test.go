@@ -222,6 +222,16 @@ func TestTheNewestGatewayAndHostDecideInAllClusters(t *testing.T) {
 	}
 }
 
+func TestAHostWithTLSInOneClusterServesTheRoutesOfAll(t *testing.T) {
+	f := newTwoClusters(t, "infra", "shop")
+	secure := resource("Listener infra/https", "port: 8443, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: ALL}}")
+	f.applyIn("east", secure+routeAPIs["Mapping"].route("a.test", "/", "v0"))
+	f.applyIn("west", secure+"\n---\n{apiVersion: v1, kind: Secret, metadata: {name: tls, namespace: infra}, facts: {keys: {tls.crt: x, tls.key: x}}}"+
+		resource("Host infra/all", "hostname: '*', tlsSecret: {name: tls}"))
+	f.expect("http://a.test:8081/", " 301 ")
+	f.expect("https://a.test/", "v0")
+}
+
 func TestANamespaceThatIsNotSharedHasAFinding(t *testing.T) {
 	for name, api := range routeAPIs {
 		f := newTwoClusters(t, "infra")

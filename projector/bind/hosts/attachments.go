@@ -19,6 +19,7 @@ type attachments struct {
 	platform *platform
 	spreads  *spreads
 	rivals   *rivals
+	hosts    *hosts
 
 	attached   *incr.Table[attachKey, routing.Attachment]
 	attachedAt *incr.Index[bound.HostKey, attachKey, routing.Attachment]
@@ -53,7 +54,7 @@ type ownedRow struct {
 
 func newAttachments(e *env, platform *platform, hosts *hosts, spreads *spreads, rivals *rivals) *attachments {
 	at := &attachments{
-		env: e, platform: platform, spreads: spreads, rivals: rivals,
+		env: e, platform: platform, spreads: spreads, rivals: rivals, hosts: hosts,
 
 		attached: incr.NewTable[attachKey](e.g, "attachments", incr.DeepEqual[routing.Attachment]),
 		owned:    incr.NewTable[unitID](e.g, "owned hosts", incr.DeepEqual[ownedRow]),
@@ -84,6 +85,7 @@ func (at *attachments) attach(k unitID, h *routing.Host) {
 		return
 	}
 	at.recordOwner(k, h)
+	h = at.withTLSOfCopies(h)
 	remote, ok := at.platform.remoteAddress.Get(cluster)
 	if !ok {
 		remote = true

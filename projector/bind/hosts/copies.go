@@ -176,6 +176,33 @@ func byHostKey(a, b *incr.Entry[servedKey, struct{}]) int {
 	return cmp.Or(strings.Compare(x.Chain.Table(), y.Chain.Table()), strings.Compare(x.Hostname, y.Hostname))
 }
 
+// withTLSOfCopies gives a shared Host without TLS that of its newest copy which has some. Otherwise the routes that only its own
+// cluster has would be missing there, while the request policy of that copy may keep them from cleartext.
+func (at *attachments) withTLSOfCopies(h *routing.Host) *routing.Host {
+	if h.Shared == nil || h.TLS != nil {
+		return h
+	}
+	var newest *routing.Host
+	for _, e := range at.hosts.copiesWithTLS.Bucket(projector.WithoutCluster(h.Key.Object)) {
+		other := e.Value
+		if _, refusal := at.rivals.rival(other); other.Hostname != h.Hostname || refusal != "" {
+			continue
+		}
+		if newest == nil || other.Shared.Compare(*newest.Shared) < 0 {
+			newest = other
+		}
+	}
+	if newest == nil {
+		return h
+	}
+	if newest.Shared.Compare(*h.Shared) < 0 {
+		at.reports.Add(h.Key, projector.Superseded(newest.Key.Object))
+	}
+	with := *h
+	with.TLS, with.Secrets, with.Context = newest.TLS, newest.Secrets, newest.Context
+	return &with
+}
+
 // followNewestHosts gives the Hosts of a hostname the TLS settings and the request policy of their newest copies. Which
 // cluster has the hostname does not change, because that decides about the routes of namespaces that are not shared.
 func (vh *vhosts) followNewestHosts(attached []*attachment) []*attachment {

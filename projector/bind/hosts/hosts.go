@@ -30,6 +30,7 @@ type hosts struct {
 	eachWildcard   *hostIndex[unitID]             // the same, each by itself
 	hostsBelow     *hostIndex[string]             // "*" and "*.suffix", of all clusters
 	hostsRequiring *hostIndex[ledger.ClusterName] // a client certificate
+	copiesWithTLS  *hostIndex[ledger.ObjectKey]   // by their key without a cluster
 	selectorHosts  *hostIndex[ledger.ClusterName]
 	hostsLabel     *hostIndex[label] // by the first label of their selector
 }
@@ -63,6 +64,9 @@ func newHosts(e *env, units *units, platform *platform) *hosts {
 		return h.Hostname, h.Hostname == "*" || strings.HasPrefix(h.Hostname, "*.")
 	}, byHost)
 	hs.hostsRequiring = incr.IndexSome(hs.admitted, inCluster(func(h *routing.Host) bool { return requiresCertificate(h.TLS) }), byHost)
+	hs.copiesWithTLS = incr.IndexSome(hs.admitted, func(_ unitID, h *routing.Host) (ledger.ObjectKey, bool) {
+		return projector.WithoutCluster(h.Key.Object), h.Shared != nil && h.TLS != nil
+	}, byHost)
 	hs.selectorHosts = incr.IndexSome(hs.admitted, inCluster(func(h *routing.Host) bool { return h.Selector != nil }),
 		func(a, b *incr.Entry[unitID, *routing.Host]) int {
 			return cmp.Or(strings.Compare(a.Value.Hostname, b.Value.Hostname), byHost(a, b))
