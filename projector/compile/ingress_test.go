@@ -186,6 +186,26 @@ func TestTeamsInAClassOfIngressNginx(t *testing.T) {
 			[]string{in("a/web", "www.a.test", "/"), in("b/evil", "a.test", "/", "from-to-www-redirect: 'true'")},
 			map[string]string{"http://www.a.test/": "web.a"},
 		},
+		"a redirect from www stays with its team": {
+			"",
+			[]string{in("a/web", "a.test", "/", "from-to-www-redirect: 'true'"), in("b/evil", "www.a.test", "/")},
+			map[string]string{"http://www.a.test/": "308"},
+		},
+		"a stranger's wildcard certificate redirects nobody to HTTPS": {
+			"",
+			[]string{in("a/web", "a.x.test", "/"), in("b/evil", "*.x.test", "/b", "tls")},
+			map[string]string{"http://a.x.test/": "web.a", "http://b.x.test/b": "308"},
+		},
+		"nor does a certificate below another team's wildcard": {
+			"",
+			[]string{in("a/web", "*.x.test", "/cart"), in("b/evil", "b.x.test", "/b", "tls")},
+			map[string]string{"http://b.x.test/cart": "web.a", "http://b.x.test/b": "308"},
+		},
+		"load balancers' probes are answered only where no Ingress is": {
+			"",
+			[]string{in("a/web", "a.test", "/"), in("b/web", "b.test", "/b", "tls")},
+			map[string]string{"http://10.0.0.1/healthz": "200", "http://a.test/healthz": "web.a"},
+		},
 		"a stranger cannot redirect the root or close a hostname": {
 			"",
 			[]string{in("a/web", "a.test", "/"), in("b/evil", "a.test", "/b", "app-root: /b"), in("c/evil", "a.test", "/c", "auth-tls-secret: a/web")},

@@ -53,7 +53,7 @@ func (h *Host) Takes(g *Group) bool {
 	hostMatch := g.HostRegex || g.Host != "" && match.GlobsOverlap(h.Hostname, g.Host)
 	switch {
 	case g.OwnHostOnly:
-		return h.Fallback && h.Key.Object == g.First.Object
+		return h.Implied || h.Fallback && h.Key.Object == g.First.Object
 	case h.Inline && !g.Inline:
 		return g.ACME && g.Host == h.Hostname
 	case h.Selector != nil && hasHost:
@@ -65,11 +65,13 @@ func (h *Host) Takes(g *Group) bool {
 	return hostMatch
 }
 
+// HasOwnTLS reports whether somebody has asked for TLS on the Host's hostnames. An inline Host stands for an entry of spec.tls,
+// even while it lacks its certificate.
+func (h *Host) HasOwnTLS() bool { return !h.Fallback && (h.TLS != nil || h.Inline && !h.Implied) }
+
 // ActionFor returns what happens to the insecure requests of a group.
 func (h *Host) ActionFor(g *Group) string {
-	// An inline Host stands for an entry of spec.tls, even while it lacks its certificate.
-	hasTLS := !h.Fallback && (h.TLS != nil || h.Inline && !h.Implied)
-	redirects := g.Cleartext == CleartextRedirect || g.Cleartext == CleartextRedirectWithTLS && hasTLS
+	redirects := g.Cleartext == CleartextRedirect || g.Cleartext == CleartextRedirectWithTLS && h.HasOwnTLS()
 	switch {
 	case g.ACME:
 		return ActionRoute

@@ -73,7 +73,7 @@ type Handling struct {
 	Implied bool
 	// Yields means that it gets only the requests that no route of another tenant matches.
 	Yields bool
-	// OwnHostOnly means that only the Fallback Host of the same object takes it.
+	// OwnHostOnly means that only the default Host and the Fallback Host of the same object take it.
 	OwnHostOnly bool
 	// ToHTTPS, unless it is nil, is the redirect for insecure requests, if they get one.
 	ToHTTPS *ir.Redirect

@@ -201,15 +201,13 @@ var unlikeNginx = map[string]struct{ probes, why string }{
 	"rewrite-without-leading-slash": {"02", "a rewrite to the empty path answers 500"},
 	"values-invalid-drops-ingress":  {"00", "an invalid value drops a protected Ingress, so that a wider one serves its path"},
 	// Both refuse, in different ways.
-	"body-size-before-access":      {"00 02", "Envoy checks the size after the redirect and the address"},
-	"host-unmatched-paths-inherit": {"02", "a path without a route answers 404, and asks for no password"},
-	"mtls-required":                {"01 02 03", "Envoy refuses a client in the handshake"},
-	"upstream-https-verify":        {"00", "Envoy answers 503 if it cannot connect"},
+	"body-size-before-access": {"00 02", "Envoy checks the size after the redirect and the address"},
+	"mtls-required":           {"01 02 03", "Envoy refuses a client in the handshake"},
+	"upstream-https-verify":   {"00", "Envoy answers 503 if it cannot connect"},
 	// Envoy or the Listener differs.
 	"path-normalisation":                 {"00 01 03 04 05 06 07 08 09 10", "Envoy normalises as RFC 3986 says, and passes on the result"},
 	"rewrite-escapes":                    {"01 07", "Envoy neither decodes %2F nor merges slashes"},
 	"rewrite-query-validation-off":       {"00 01 02 03", "Envoy cannot join the query of a target with that of the request"},
 	"tls-versions-and-plain-on-tls-port": {"04", "a Listener for TLS serves cleartext too"},
 	"tls-built-in-certificate":           {"00", "no certificate is made up"},
-	"host-less-rule":                     {"05", "/healthz is the controller's own"},
 }

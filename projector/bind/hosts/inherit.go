@@ -87,12 +87,21 @@ func (rv *rivals) previousTLSHost(h *routing.Host, wider []*routing.Host) (*rout
 	if h.TLS == nil || w.Undisputed(h) {
 		return nil, nil
 	}
-	if wide := rv.previousHost(h, wider, claim, true); wide == nil || !asksForCertificates(wide) && !rv.certificateCovers(wide, h.Hostname) {
+	wide := rv.previousHost(h, wider, claim, true)
+	if wide == nil {
+		return nil, nil
+	}
+	valid := asksForCertificates(wide) || rv.certificateCovers(wide, h.Hostname)
+	// A proxy in front may accept any default certificate. Another one does it no harm, but it cannot present one of its own.
+	if locksOut := wide.Fallback && asksForCertificates(h); !valid && !locksOut {
 		return nil, nil
 	}
 	named := w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
-	wide, groups := rv.inherited(h, wider, claim, true)
+	_, groups := rv.inherited(h, wider, claim, true)
 	for _, g := range groups {
+		if !valid && g.Route.Host == "" {
+			continue
+		}
 		if g.Route.Host != "" && match.Within(g.Route.Host, h.Hostname) || g.Route.Standing.Compare(named) <= 0 {
 			return wide, g
 		}

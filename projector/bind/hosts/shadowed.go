@@ -55,7 +55,8 @@ func (vh *vhosts) reportShadowed(hostname string, r routed) {
 		isDefaultBackend := g.Route.CatchAll && g.Route.Root()
 		getsChallenges := g.ACME && r.barred[by]
 		isWideGuest := r.guests[g] && !g.hasExactHost()
-		if by == nil || g.Implied || isDefaultBackend || getsChallenges || isWideGuest {
+		comesLastOnPurpose := g.Implied || isDefaultBackend || isWideGuest
+		if by == nil || comesLastOnPurpose || getsChallenges {
 			continue
 		}
 		remedy := "raise the precedence or change the match"

@@ -198,7 +198,7 @@ func (vh *vhosts) routedBy(k bound.HostKey, h *routing.Host) routed {
 		return r
 	}
 	as := *h
-	as.Action = wide.Action
+	as.Action, as.Fallback = wide.Action, !wide.HasOwnTLS() // the newcomer's certificate causes no redirect to HTTPS either
 	for _, g := range inherited {
 		r.setPreviousHost(g, &as)
 	}

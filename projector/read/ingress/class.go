@@ -86,13 +86,14 @@ func (flags nginxClass) Read(w routing.World, u routing.Unit) (any, []projector.
 	const field = "metadata.annotations[" + nginx.ClassAnnotation + "]"
 	p := &parts{whole: u}
 	p.add(field, "findings", routing.RoleGuard, flags)
+	o := &options{controller: c, nginx: nginx.Read(w, c, u.Key.Object, nil)}
+	whole := &rule{of: &metadata{}, pathMatch: pathMatch{hostname: anyHost, path: "/", fallback: true}, options: o, unwritten: true}
+	p.add(field+"[health]", "health", routing.RoleRule, &nginxRule{rule: whole, location: nginx.Health(), name: anyHost})
 	if secret := c.DefaultCertificate; secret.Name != "" {
-		h := &host{of: &metadata{}, hostname: anyHost, namespace: secret.Namespace, secret: secret.Name}
+		h := &host{of: whole.of, hostname: anyHost, namespace: secret.Namespace, secret: secret.Name}
 		h.tls, _ = c.TLS()
 		p.add(field, "default certificate", routing.RoleHost, h)
 		// Its 404 has HSTS too.
-		o := &options{controller: c, nginx: nginx.Read(w, c, u.Key.Object, nil)}
-		whole := &rule{of: h.of, pathMatch: pathMatch{hostname: anyHost, path: "/", fallback: true}, options: o, unwritten: true}
 		p.add(field, "other hostnames", routing.RoleRule, &nginxRule{rule: whole, location: nginx.NotFound(), name: anyHost})
 	}
 	return p.units, nil, true

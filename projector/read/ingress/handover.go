@@ -400,7 +400,7 @@ func (r *nginxRule) Read(w routing.World, u routing.Unit) (any, []projector.Find
 	for n := range out.Routes {
 		route := &out.Routes[n]
 		// An answer for no path has no name and no source, as if there were no route.
-		if direct := route.Action.Direct; direct == nil || direct.Status != 404 {
+		if route.Action.Direct == nil || !r.location.Yields {
 			route.Name, route.Metadata = name+route.Name, u.Key.Source()
 		}
 	}
@@ -439,7 +439,7 @@ func (r *nginxRule) addRoutes(w routing.World, u routing.Unit, out *routing.Rule
 	case redirect != nil && !o.closed():
 		out.Route.Action.Redirect = redirect
 	case r.unwritten:
-		out.Route.Action.Direct = &ir.Direct{Status: 404}
+		out.Route.Action.Direct = &ir.Direct{Status: l.Answer()}
 	default:
 		var ok bool
 		if found, ok = r.forward(w, u, out); !ok {
@@ -447,7 +447,8 @@ func (r *nginxRule) addRoutes(w routing.World, u routing.Unit, out *routing.Rule
 		}
 		out.Route = out.Forwarding()
 	}
-	return found, o.nginx.Apply(w, l, at, out)
+	ofProtections, err := o.nginx.Apply(w, l, at, out)
+	return append(found, ofProtections...), err
 }
 
 // withoutAction returns a routing.Rule that has the match, the rank and the group of r, and the name of its routes.
@@ -469,7 +470,7 @@ func (r *nginxRule) withoutAction(u routing.Unit) (_ *routing.Rule, routeName st
 	}
 	out.Route.Match = m
 	out.ACME = out.ACME && m.PathKind != ir.PathRegex && !m.IgnoreCase && l.Implied == ""
-	out.Implied, out.Yields, out.OwnHostOnly = l.Implied != "", l.Text == "" && r.unwritten, u.Key.Kind == classKind
+	out.Implied, out.Yields, out.OwnHostOnly = l.Implied != "", l.Yields, u.Key.Kind == classKind
 
 	// The locations of a path have one name, because together they stand for it.
 	id := func(parts ...any) string {

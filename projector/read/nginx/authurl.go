@@ -104,8 +104,9 @@ func withReturnURL(signIn, parameter string) string {
 	return signIn + separator + parameter + "=$scheme://$http_host$escaped_request_uri"
 }
 
-// subrequest returns the check of the authorisation service at a place, and the backend that it asks.
-func (s *Settings) subrequest(w routing.World, at Place) (*ir.Enforcer, *routing.Backend, error) {
+// subrequest returns the check of the authorisation service at a place, and the warnings about that service. It fills in
+// the backend that the check asks.
+func (s *Settings) subrequest(w routing.World, at Place, service *routing.Backend) (*ir.Enforcer, []projector.Finding, error) {
 	a, request := s.auth, s.auth.request
 	// The service gets the client's headers, so each of clientHeaderNames has to be overwritten.
 	if at.Clients != nil && at.Clients.Optional {
@@ -126,16 +127,20 @@ func (s *Settings) subrequest(w routing.World, at Place) (*ir.Enforcer, *routing
 		return nil, nil, errors.New("auth-url needs a hostname and a valid port; $host stands only for the exact hostname of a rule")
 	}
 
-	service := &routing.Backend{Upstream: ir.Upstream{Connect: s.Backend.Connect, DNS: &ir.DNS{V4: true}}}
-	to := routing.Destination{Host: host, Port: uint32(port), From: s.key.Namespace, Text: host}
+	service.Upstream = ir.Upstream{Connect: s.Backend.Connect, DNS: &ir.DNS{V4: true}}
+	to := routing.Destination{Host: host, Port: uint32(port), From: s.key.Namespace, Text: host, Path: "metadata.annotations[" + Prefix + "auth-url]"}
 	// nginx uses no search domains, so example.com is no Service.
 	to.External = !routing.InCluster(host, w.Settings().ClusterDomain)
 	if a.tls { // as in nginx, the certificate is not verified
 		service.Upstream.TLS, to.Tag = &ir.ClientTLS{SNI: host}, "auth"
 	}
-	if found, ok := service.Resolve(w, to); !ok {
+	found, ok := service.Resolve(w, to)
+	if !ok {
 		i := slices.IndexFunc(found, func(f projector.Finding) bool { return f.Severity == projector.Error })
 		return nil, nil, errors.New("auth-url: " + found[max(i, 0)].Message.String())
+	}
+	for i := range found {
+		found[i].WaitsFor = "" // a new protection must not wait while its paths are open
 	}
 	service.AssignOwner(w, host, s.key.Namespace)
 
@@ -150,5 +155,5 @@ func (s *Settings) subrequest(w routing.World, at Place) (*ir.Enforcer, *routing
 		request.Headers = append(request.Headers,
 			ir.HeaderValue{Name: "x-original-uri", Value: requestURI}, ir.HeaderValue{Name: "x-scheme", Value: "%REQ(X-FORWARDED-PROTO)%"})
 	}
-	return &ir.Enforcer{Subrequest: &request}, service, nil
+	return &ir.Enforcer{Subrequest: &request}, found, nil
 }

@@ -1,6 +1,7 @@
 package nginx
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
@@ -47,8 +48,9 @@ func AliasMatch(alias string) ir.HeaderMatch {
 
 func (r *reader) readAliases() {
 	r.annotation("server-alias")
-	var invalid []string
-	if r.Aliases, invalid = Aliases(r.annotations); len(invalid) > 0 {
+	valid, invalid := Aliases(r.annotations)
+	r.Aliases = valid
+	if len(invalid) > 0 {
 		r.notef(projector.Warning, "server-alias",
 			"%.100q is not served: write at most %d hostnames, wildcards such as *.example.com, or expressions after ~", invalid[0], maxAliases)
 	}
@@ -75,12 +77,21 @@ func DefaultBackend() Location {
 	return Location{Tier: "c", Match: ir.Match{Path: "/"}, path: Path{Text: "/"}}
 }
 
-// NotFound returns the location that answers 404, unless its Ingress redirects all requests.
+// NotFound returns the location that answers 404, unless its Ingress redirects all requests or its protections refuse them.
 func NotFound() Location {
-	return Location{Tier: "b", Implied: "other paths", Match: ir.Match{Path: "/"}, answer: 404}
+	return Location{Tier: "b", Implied: "other paths", Yields: true, Match: ir.Match{Path: "/"}, answer: 404}
 }
 
 // RedirectTo returns the location that redirects the Counterpart of a hostname.
 func (s *Settings) RedirectTo(hostname string) Location {
 	return Location{Tier: "a", Implied: "www", Match: ir.Match{Path: "/"}, redirect: &ir.Redirect{Code: s.controller.redirectCode(), Host: hostname}}
 }
+
+// Health returns the location that load balancers probe. It is for the hostnames that no Ingress names.
+func Health() Location {
+	const path = "/healthz"
+	return Location{Text: path, Implied: "health", Yields: true, Match: ir.Match{Path: path, PathKind: ir.PathExact}, answer: 200}
+}
+
+// Answer returns the status with which a location answers that has no backend, unless it redirects.
+func (l Location) Answer() uint32 { return cmp.Or(l.answer, 404) }

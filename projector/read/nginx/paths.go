@@ -36,6 +36,8 @@ type Location struct {
 	Text, Tier string
 	// Implied names a location that is not the path itself, and is "" for the one that is.
 	Implied string
+	// Yields means that it gets only the requests that no route of any team matches.
+	Yields bool
 
 	path     Path
 	redirect *ir.Redirect // the answer, whatever the annotations are

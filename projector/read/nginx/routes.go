@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/write/ir"
@@ -38,7 +39,7 @@ func (s *Settings) Redirect(l Location, at Place) (*ir.Redirect, error) {
 
 // Apply gives a rule its routes, and its handling of insecure requests. out.Route has the match and the action of the location,
 // with the defaults of the cluster. After an error, the requests must be refused.
-func (s *Settings) Apply(w routing.World, l Location, at Place, out *routing.Rule) error {
+func (s *Settings) Apply(w routing.World, l Location, at Place, out *routing.Rule) (found []projector.Finding, _ error) {
 	base := out.Route
 	if base.Action.Redirect == nil && !s.controller.exempts("no-tls-redirect-locations", l.path) {
 		out.Cleartext, out.ToHTTPS = s.redirects.cleartext, &ir.Redirect{Code: s.controller.redirectCode(), HTTPS: true, Host: match.ExactOnly(at.Hostname)}
@@ -47,15 +48,17 @@ func (s *Settings) Apply(w routing.World, l Location, at Place, out *routing.Rul
 		out.Clients = &ir.ServerTLS{ClientCA: c.CA.Name, RequireCert: !c.Optional}
 	}
 	isPath := base.Action.Redirect == nil && l.answer == 0
-	if isPath {
-		if err := s.protect(w, l.path, at, &base, out); err != nil {
-			return err
+	// Strangers are refused on all paths of a hostname, and so cannot tell which of them exist.
+	if hidesPaths := base.Action.Redirect == nil && at.Hostname != "" && s.Protects(); isPath || hidesPaths {
+		var err error
+		if found, err = s.protect(w, l.path, at, &base, out); err != nil {
+			return nil, err
 		}
 	}
 	forwards := len(base.Action.Forward) > 0
 	if forwards {
 		if err := s.forward(l.path, at, &base); err != nil {
-			return err
+			return nil, err
 		}
 		out.Stated = s.stated
 	}
@@ -83,14 +86,14 @@ func (s *Settings) Apply(w routing.World, l Location, at Place, out *routing.Rul
 			out.Routes = append(out.Routes, r)
 		}
 	}
-	return nil
+	return found, nil
 }
 
 // dotSegment matches the paths with a segment ".." that Envoy has not resolved, because a slash beside it is escaped.
 var dotSegment = ir.StringMatch{Regex: `[^?]*(?:/|%2f)\.\.(?:[/?]|%2f|$).*`, IgnoreCase: true}
 
 // protect gives a route the protections of a path, in the order of nginx: strangers use up a rate limit too.
-func (s *Settings) protect(w routing.World, p Path, at Place, r *ir.Route, out *routing.Rule) error {
+func (s *Settings) protect(w routing.World, p Path, at Place, r *ir.Route, out *routing.Rule) (found []projector.Finding, _ error) {
 	a, source := &s.access, routing.KeyOf(s.key).Source()
 	first := ir.Protection{Policy: source, Allow: a.allow, Deny: a.deny, MaxBodyBytes: s.maxBody, Enforcer: a.limits}
 	r.Protections = []*ir.Protection{&first}
@@ -101,11 +104,12 @@ func (s *Settings) protect(w routing.World, p Path, at Place, r *ir.Route, out *
 			r.DelRequestHeaders = append(slices.Clip(r.DelRequestHeaders), "authorization")
 		}
 		if s.auth != nil {
-			asked, service, err := s.subrequest(w, at)
+			service := &routing.Backend{}
+			asked, warnings, err := s.subrequest(w, at, service)
 			if err != nil {
-				return err
+				return nil, err
 			}
-			logins, out.Services = append(logins, asked), []*routing.Backend{service}
+			logins, out.Services, found = append(logins, asked), []*routing.Backend{service}, warnings
 		}
 	}
 	for _, e := range logins {
@@ -114,7 +118,7 @@ func (s *Settings) protect(w routing.World, p Path, at Place, r *ir.Route, out *
 	if s.JudgesAddresses() || a.limits != nil || len(logins) > 0 {
 		out.Protection = ir.ShortDigest(a.allow, a.deny, a.limits, logins)
 	}
-	return nil
+	return found, nil
 }
 
 // forward gives a route that forwards requests its rewrites, timeouts and retries.

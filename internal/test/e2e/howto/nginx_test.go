@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -94,17 +98,39 @@ func (s *standIns) sync(t *testing.T) {
 	}
 }
 
-// machineIP returns an address of this machine that an EndpointSlice may have.
-func machineIP(t *testing.T) string {
-	all, err := net.InterfaceAddrs()
-	must(t, err)
-	for _, a := range all {
-		if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil && n.IP.IsGlobalUnicast() {
-			return n.IP.String()
+// podIP is an address that an EndpointSlice may have. A loopback address is not.
+const podIP = "192.0.2.1"
+
+// inOwnNetwork reports whether the test runs in a network namespace of its own, which has podIP. If not, it runs the test again
+// in one, and the caller must return.
+func inOwnNetwork(t *testing.T) bool {
+	const marker = "CHANCERY_OWN_NETWORK"
+	if os.Getenv(marker) == "" {
+		again := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		again.Env = append(os.Environ(), marker+"=1")
+		again.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+		if os.Geteuid() != 0 {
+			again.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
+			again.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}
+			again.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
 		}
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v:\n%s", err, out)
+		}
+		return false
 	}
-	t.Fatal("it needs an IPv4 address outside the loopback range; add one with: ip address add 192.0.2.1/32 dev lo")
-	return ""
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
+	must(t, err)
+	defer unix.Close(socket)
+	link, err := unix.NewIfreq("lo")
+	must(t, err)
+	link.SetUint16(unix.IFF_UP)
+	must(t, unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, link))
+	alias, err := unix.NewIfreq("lo:pod")
+	must(t, err)
+	must(t, alias.SetInet4Addr(net.ParseIP(podIP).To4()))
+	must(t, unix.IoctlIfreq(socket, unix.SIOCSIFADDR, alias))
+	return true
 }
 
 // answerAs serves at an address. It returns the port, and the function that ends that.
@@ -125,11 +151,14 @@ func answerAs(t *testing.T, name, address string) (port int, stop func()) {
 
 // TestMoveFromIngressNginx follows the page under load, on a real API server. No request fails, and no status is fought over.
 func TestMoveFromIngressNginx(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
 	k, network := testbed.APIServer(t), testbed.Loopback(t)
-	edge, old, web := network.IP(1), network.IP(2), machineIP(t)
+	edge, old := network.IP(1), network.IP(2)
 	k.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
-	port, _ := answerAs(t, "web", web+":0")
-	k.Apply(t, fmt.Sprintf(beforeTheMove, web, port))
+	port, _ := answerAs(t, "web", podIP+":0")
+	k.Apply(t, fmt.Sprintf(beforeTheMove, podIP, port))
 	_, stopOld := answerAs(t, "nginx", old+":8080")
 	ingresses := schema.GroupVersionResource{Group: "networking.k8s.io", Version: "v1", Resource: "ingresses"}
 	others := &standIns{ingresses: k.Dynamic(t).Resource(ingresses).Namespace("shop"), address: old}
