@@ -2,17 +2,19 @@
 """Compares Chancery with Envoy Gateway on one API server. README.md beside this file says how to run it.
 
 Each gateway grows from no HTTPRoutes to --routes, each with a hostname and a Service of its own, in thirty namespaces.
-Then both get one new route at a time, in turns. Routes attach to a listener with a wildcard certificate, and to one for cleartext.
+Then both get one new route at a time, in turns, while the other is paused. Routes attach to a listener with a wildcard certificate, and to one for cleartext.
 Both gateways run with their defaults, except that each has one Envoy with one worker.
 """
 
 import argparse
 import base64
+import contextlib
 import http.client
 import json
 import os
 import pathlib
 import shutil
+import signal
 import socket
 import ssl
 import statistics
@@ -243,6 +245,19 @@ def settle(gateways, limit):
             return
 
 
+@contextlib.contextmanager
+def paused(gateways):
+    """Stops the processes that compile for some gateways. They react to every route, and would take the processors from the one that is timed."""
+    compilers = [int(folder.name) for g in gateways for folder, role in processes(g.program) if role in ("hub", "server")]
+    for pid in compilers:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in compilers:
+            os.kill(pid, signal.SIGCONT)
+
+
 def time_requests(gateways, routes, turns):
     settle(gateways, 120)
     for _ in range(turns):
@@ -358,7 +373,8 @@ def main():
     settle(gateways, 120)
     for i in range(args.routes, args.routes + args.rounds):
         for g in gateways:
-            g.time_new_route(i)
+            with paused(other for other in gateways if other is not g):
+                g.time_new_route(i)
             settle(gateways, 20)
     time_requests(gateways, args.routes, args.turns)
     say("resting")
