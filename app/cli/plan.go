@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -162,6 +163,7 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	if err != nil {
 		return out, err
 	}
+	in.CheckKeys(&out.Plan, ledger.ClusterName(out.Cluster), time.Now())
 	out.NotServed = show.IgnoredOf(in.Others())
 	for _, f := range in.Unread() {
 		out.Unread = append(out.Unread, lintFinding(f))

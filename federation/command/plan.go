@@ -549,8 +549,12 @@ func (b planBasis) failureOf(k ledger.ObjectKey, version *projector.Object) (_ F
 func (b planBasis) supersededBy(k ledger.ObjectKey, then restorePoint) *projector.Object {
 	own := then.objects[k]
 	newest := own
-	for _, other := range install.Copies(b.now, b.reports, k) {
-		if o := then.objects[other]; o != nil && (newest == nil || o.Precedence().Compare(newest.Precedence()) < 0) {
+	for _, other := range history.Copies(b.now, k) {
+		o := then.objects[other]
+		if o == nil || other == k || b.contentServedFor(other) != b.contentServedFor(k) {
+			continue // it gets only requests that are more specific
+		}
+		if newest == nil || o.Precedence().Compare(newest.Precedence()) < 0 {
 			newest = o
 		}
 	}
@@ -558,6 +562,15 @@ func (b planBasis) supersededBy(k ledger.ObjectKey, then restorePoint) *projecto
 		return nil
 	}
 	return newest
+}
+
+// contentServedFor returns the content that gets the requests of an object which exists: its own, or that of a newer copy.
+func (b planBasis) contentServedFor(k ledger.ObjectKey) ledger.Digest {
+	report, _ := b.reports.Report(k)
+	if by, ok := report.SupersededBy(); ok && b.now.Served(by) != nil {
+		k = by
+	}
+	return kinds.All.ContentOf(b.now.Served(k))
 }
 
 // compare compares the objects with their versions at the restore point, and adds those to roll back to out.
@@ -586,7 +599,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return !r.Within.Has(k) })
 	}
 	for _, k := range slices.Clone(keys) { // the copies would serve the change in its place
-		keys = append(keys, install.Copies(b.now, b.reports, k)...)
+		keys = append(keys, history.Copies(b.now, k)...)
 	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	out.labels = then.labels

@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/message"
 )
 
 // gatekeeper divides the fleet into rings, and judges the gates of all rollouts.
@@ -309,7 +310,7 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 		w.gates[i].Shared = r.Shared && w.gates[i].Name == rollout.Traffic
 	}
 	if failed := w.gates.First(rollout.Failed); failed != nil && r.Effect.Protects(failed.Objects) {
-		failed.Unprotected, failed.Detail = true, rollout.NotProtected+failed.Detail
+		failed.Unprotected, failed.Detail = true, rollout.NotProtected+failed.Detail+missingKeys(r, s.seen[at])
 	}
 
 	moves := g.index(ring.Name) >= 0 && g.rings()[g.index(ring.Name)].Selector() != f.Target.Rings[at].Selector
@@ -326,6 +327,24 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 		w.servedAt = now
 	}
 	return w
+}
+
+// missingKeys returns the end of a gate's detail if edges lack the keys for a policy in a namespace of the rollout, and otherwise "".
+// Once the policy is held, no edge reads its Secret. So the finding would vanish, and nobody would notice a correction.
+func missingKeys(r *federation.Rollout, edges []federation.SeenEdge) message.Text {
+	namespaces := map[string]bool{}
+	for k := range r.Changes {
+		namespaces[k.Namespace] = true
+	}
+	for _, e := range edges {
+		for _, f := range e.Findings {
+			namespace, _, _ := strings.Cut(f.Site.Secret, "/")
+			if f.Code == projector.CodeSecretRefused && f.Severity == projector.Error && namespaces[namespace] {
+				return message.Sprintf("; %s %s, and then release the hold", f.Code, f.Message)
+			}
+		}
+	}
+	return ""
 }
 
 // query returns the next request to evaluate the PromQL gates of a ring, or nil if none is due. One is due only after a

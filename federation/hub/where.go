@@ -156,10 +156,14 @@ func (l Locator) prove(s *projector.ObjectStatus, w fleet.Whereabouts) {
 			}
 		}
 	}
+	compiled, _ := l.Compiler.Report(s.Object)
 	switch {
 	case why == "" || s.Delivery == projector.DeliveryWaiting:
 	case s.Delivery == projector.DeliveryServed:
 		s.Delivery, s.Why = projector.DeliveryWaiting, why
+	case s.Delivery == projector.DeliveryRejected && compiled.State == projector.Accepted:
+		// Edges judge what they have, and the rest may mend it: a Secret is readable once its namespace is shared, for example.
+		s.Delivery, s.Why = projector.DeliveryWaiting, why+"; so far: "+s.Why
 	default:
 		s.Why += "; the rest waits: " + why
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -164,7 +164,7 @@ func NewestCopies(in hub.Inside, keys []ledger.ObjectKey) []ledger.ObjectKey {
 	copies := map[ledger.ObjectKey][]ledger.ObjectKey{}
 	for _, k := range keys {
 		if id := projector.WithoutCluster(k); in.Objects.Shared(k) && in.Objects.Served(k) != nil {
-			copies[id] = append(copies[id], install.Copies(in.Objects, in.Compiler, k)...)
+			copies[id] = append(copies[id], history.Copies(in.Objects, k)...)
 		} else {
 			out = append(out, k)
 		}

@@ -94,7 +94,7 @@ func (s *server) blameRequest(ctx context.Context, c httpapi.RequestBlameCommand
 
 // withheldOf returns the caller's changes that would alter what a request gets and are not served, or nil.
 func withheldOf(ctx context.Context, h *history.RequestHistory) (*httpapi.Withheld, error) {
-	w, err := h.Withheld(ctx, access.SightOf(access.InOwnClusters(ctx)).Sees)
+	w, err := h.Withheld(ctx, access.SightOf(ctx).Sees)
 	if err != nil || len(w.Holds) == 0 {
 		return nil, err
 	}

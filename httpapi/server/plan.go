@@ -12,7 +12,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/decision"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
@@ -60,8 +59,7 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 	var base compile.Inputs
 	out := httpapi.FilePlan{Against: "live"}
 	var clusters []ledger.ClusterName
-	var newest install.Reports // where that is planned against
-	var holds *federation.HeldVersions
+	var now *hub.Inside // if the plan is against the present
 	fleet, err := s.fleetOf(ctx, p.Fleet, p.Cluster)
 	if err != nil {
 		return nil, err
@@ -75,15 +73,15 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		}
 		p.Cluster = cmp.Or(p.Cluster, string(clusterOfShared(in, clusters, p.Objects)))
 		if p.Against == 0 {
-			newest, holds = in.Compiler, in.HeldVersions
+			now = &in
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	if newest != nil {
-		base = planBase(newest)             // it may wait for a compile, which does not hold up the hub
-		base.Overlay.Held = holds.Objects() // the last compile may have been that of a ring, which lacks some changes
+	if now != nil {
+		base = planBase(now.Compiler)                  // it may wait for a compile, which does not hold up the hub
+		base.Overlay.Held = now.HeldVersions.Objects() // the last compile may have been that of a ring, which lacks some changes
 	}
 	cluster, err := clusterOf(p.Cluster, clusters)
 	if err != nil {
@@ -114,8 +112,8 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		keys, raws = append(keys, k), append(raws, o.Object)
 	}
 	change := plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune, Metered: access.SightOf(ctx).Limited}
-	if holds != nil {
-		change.Unhold, out.Notes = endedHolds(holds, change.Put)
+	if now != nil {
+		change.Unhold, out.Notes = applyHolds(*now, &base, change.Put)
 	}
 	out.Plan, err = plan.MakeForInstall(base, change)
 	if errors.Is(err, plan.ErrTooLarge) {
@@ -147,18 +145,36 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 	return &body[httpapi.FilePlan]{out}, nil
 }
 
-// endedHolds returns the objects whose holds would end with some new versions, and a note for each that a rollback holds.
-func endedHolds(holds *federation.HeldVersions, versions []*projector.Object) (ended []ledger.ObjectKey, notes []message.Text) {
+// applyHolds works out what rollbacks and gates' holds make of new versions. It returns the objects whose holds would end, and
+// a note for each hold. A version that would be held because another cluster's copy is gets an entry in base.Overlay.Held.
+func applyHolds(in hub.Inside, base *compile.Inputs, versions []*projector.Object) (ended []ledger.ObjectKey, notes []message.Text) {
 	for _, o := range versions {
-		held, ok := holds.Held(o.Key)
-		if !ok || held.Kind != decision.ObjectHold {
-			continue
+		for _, k := range append([]ledger.ObjectKey{o.Key}, in.Objects.CopyKeys(o.Key)...) {
+			held, ok := in.HeldVersions.Held(k)
+			if !ok || held.Kind != decision.ObjectHold {
+				continue
+			}
+			// A file lacks the defaults of an API server, and so would never look like the bad version.
+			version := o
+			if source := in.Objects.Served(k); plan.IsApplied(o, source, base.Settings.AmbassadorID) {
+				version = source
+			}
+			by, err := in.HeldVersions.Condemns(k, version)
+			isBad := by != "" || err != nil
+			_, alreadyHeld := base.Overlay.Held[o.Key]
+			switch {
+			case k == o.Key && isBad:
+				notes = append(notes, message.Sprintf("%s still has the bad change, so it stays held; see ‹chancery hold show %s›", k, cmp.Or(by, held.By)))
+			case k == o.Key:
+				ended = append(ended, k)
+				notes = append(notes, message.Sprintf("hold %s ends for %s once this version has passed the gates", held.By, k))
+			case !isBad:
+				notes = append(notes, message.Sprintf("hold %s stays until %s is corrected in cluster %s too", held.By, o.Key, k.Cluster))
+			case !alreadyHeld:
+				base.Overlay.Held[o.Key] = in.Objects.Served(o.Key)
+				notes = append(notes, message.Sprintf("%s would be held, because this change is held in cluster %s; see ‹chancery hold show %s›", o.Key, k.Cluster, held.By))
+			}
 		}
-		if by, err := holds.Condemns(o.Key, o); by != "" || err != nil {
-			notes = append(notes, message.Sprintf("%s still has the bad change, so it stays held; see ‹chancery hold show %s›", o.Key, cmp.Or(by, held.By)))
-			continue
-		}
-		ended, notes = append(ended, o.Key), append(notes, message.Sprintf("hold %s ends for %s once this version has passed the gates", held.By, o.Key))
 	}
 	return ended, notes
 }

@@ -232,3 +232,43 @@ func TestAURLIsRolledBackFromAnyCluster(t *testing.T) {
 		t.Errorf("after the rollback: %s, %v", e.Sentence, err)
 	}
 }
+
+// TestACopyThatGetsOnlySomeRequestsIsRolledBackToo, although it does not supersede the caller's.
+func TestACopyThatGetsOnlySomeRequestsIsRolledBackToo(t *testing.T) {
+	in, _ := startFleet(t)
+	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "headers": {"x-beta": "1"}, "service": "10.0.0.66"`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.LastGood == s.Newest })
+	for _, body := range []string{`{}`, `{"objects":["mapping/web"]}`} {
+		_, answer := in.ask(in.holderOf("west/default"), "POST /v1/rollback/plan "+body)
+		var plan httpapi.RollbackPreview
+		if err := json.Unmarshal([]byte(answer), &plan); err != nil || len(plan.Objects) != 1 || plan.Objects[0].Object.Cluster != "east" {
+			t.Errorf("%s: the plan is %s, %v", body, answer, err)
+		}
+	}
+}
+
+func TestAHoldInAnotherClusterShowsInPlansAndBlame(t *testing.T) {
+	in, _ := startFleet(t)
+	const bad = `"hostname": "*", "prefix": "/web/", "service": "10.0.0.66"`
+	in.tell(in.east.put(v3, "Mapping", "web", spec(bad)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	dana := in.holderOf("west/default")
+	if code, answer := in.ask(dana, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x"}`); code != http.StatusOK {
+		t.Fatalf("%d %s", code, answer)
+	}
+	in.arrives(httpapi.Wait{}, projector.DeliveryServed, "")
+
+	for fields, note := range map[string]string{bad: "would be held", slowWeb: "corrected in cluster east too"} {
+		_, answer := in.ask(dana, "POST "+httpapi.PlanPath+` {"objects":[{"group":"getambassador.io","kind":"Mapping","namespace":"default","name":"web",
+			"object":{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"web","namespace":"default"},"spec":{`+fields+`}}}]}`)
+		var plan httpapi.FilePlan
+		if err := json.Unmarshal([]byte(answer), &plan); err != nil || !strings.Contains(fmt.Sprint(plan.Notes), note) || plan.Same != (fields == bad) {
+			t.Errorf("want the note %q: %s, %v", note, answer, err)
+		}
+	}
+	_, answer := in.ask(dana, `POST /v1/blame/request {"request":{"method":"GET","scheme":"http","authority":"shop.example","path":"/web/"}}`)
+	if !strings.Contains(answer, "h1") {
+		t.Errorf("the blame does not name the hold: %s", answer)
+	}
+}

@@ -28,6 +28,9 @@ func unusableSecrets(problems []live.Problem) []federation.EdgeFinding {
 			if p.Unusable {
 				f.Severity = projector.Error
 			}
+			if p.Object.Kind == "Secret" {
+				f.Site.Secret = p.Object.Namespace + "/" + p.Object.Name
+			}
 			out = append(out, f)
 			if p.Invalid {
 				out = append(out, federation.EdgeFinding{Object: p.Object, Namespace: f.Namespace, Code: f.Code, Severity: projector.Error, Message: f.Message})

@@ -124,6 +124,17 @@ func hanging(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
 const loginFilter = "{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: %s, port: 8080}, http: {}}}"
 
+const policyWithoutKeys = `apiVersion: v1
+kind: Secret
+metadata: {name: users, namespace: keyless}
+stringData: {htpasswd: misspelt}
+---
+apiVersion: chancery.dev/v1alpha1
+kind: RoutePolicy
+metadata: {name: web, namespace: keyless}
+spec: {targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: web}], basicAuth: {users: {name: users}}}
+`
+
 // TestBadChangesWithoutErrors makes changes of which most cause no 5xx. Each route has two requests a second on each edge.
 func TestBadChangesWithoutErrors(t *testing.T) {
 	t.Parallel()
@@ -140,6 +151,7 @@ func TestBadChangesWithoutErrors(t *testing.T) {
 		{"moved", answering(http.StatusFound), "were redirected"},
 		{"cut", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "10") }, "no complete answer"},
 		{"login", answering(http.StatusInternalServerError), "NOT PROTECTED"},
+		{"keyless", answering(http.StatusOK), "Secret keyless/users: it has no .htpasswd"},
 		{"tcp", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "got nothing"},
 	}
 	good := f.Backend("good")
@@ -160,9 +172,12 @@ func TestBadChangesWithoutErrors(t *testing.T) {
 		f.awaitTraffic(len(teams))
 		f.received.Clear()
 		for _, team := range teams {
-			if team.name == "login" {
+			switch team.name {
+			case "login":
 				f.route(team.name, "bad", fmt.Sprintf(loginFilter, "good"))
-			} else {
+			case "keyless":
+				f.writeIn(team.name, "keyless-policy.yaml", policyWithoutKeys)
+			default:
 				f.route(team.name, "bad")
 			}
 		}
@@ -185,6 +200,7 @@ func TestBadChangesWithoutErrors(t *testing.T) {
 			for _, team := range teams {
 				f.route(team.name, "good")
 			}
+			f.writeIn("keyless", "keyless-policy.yaml", Service("other", good))
 			f.Eventually("the holds end", func() error { return wantNone(f.holds()) })
 		}
 	}

@@ -67,7 +67,7 @@ var may = map[string][]string{
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "federation/decision", "ledger", "projector"},
 	"federation/traffic":         {"ledger", "projector", "projector/analyse/effect", "projector/write/envoy"},
-	"federation/history":         {"federation", "federation/decision", "federation/traffic", "projector/analyse/diff", "projector/analyse/explain", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/apis", "projector/read/kinds"},
+	"federation/history":         {"federation", "federation/decision", "federation/traffic", "projector/analyse/diff", "projector/analyse/explain", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/match", "projector/apis", "projector/read/kinds"},
 	"federation/history/archive": {"federation/history", "internal/disk", "ledger"},
 
 	"xds/live":          {"internal/safex509", "ledger", "projector", "projector/write/ir", "api/..."},

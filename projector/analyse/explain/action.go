@@ -299,11 +299,18 @@ func policies(a *routev3.RouteAction) []string {
 			n = p.NumRetries.Value
 		}
 		retries := fmt.Sprintf("%d retries on %s", n, p.RetryOn)
-		if len(p.RetriableRequestHeaders) > 0 { // no resource can ask for that
-			retries += " of safe methods (the default for a backend in several clusters)"
+		var methods []string
+		for _, h := range p.RetriableRequestHeaders {
+			if h.Name == ":method" {
+				methods = append(methods, h.GetStringMatch().GetExact())
+			}
+		}
+		if len(methods) > 0 {
+			retries += ", for " + strings.Join(methods, " ")
 		}
 		out = append(out, retries)
 		wait("per-try timeout", p.PerTryTimeout)
+		wait("per-try idle timeout", p.PerTryIdleTimeout)
 	}
 	for _, m := range a.RequestMirrorPolicies {
 		share := 100.0

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -64,6 +65,12 @@ func (x *explainer) redact() {
 		return e.Routes[d.Route-1].OfAnotherTeam()
 	})
 	if len(e.Destinations) == all && !slices.ContainsFunc(e.Routes, Route.OfAnotherTeam) {
+		return
+	}
+	if secure := "https://" + e.Request.Authority + e.Request.Path; e.Outcome == Redirected && e.Location == secure {
+		// That is usually the platform's route, and it reveals nothing but the request itself.
+		e.Sentence = fmt.Sprintf("redirected (%d) to %s by a route %s", e.Status, secure, message.Elsewhere)
+		e.Filters, e.Notes = nil, nil
 		return
 	}
 	e.Sentence = "a route " + message.Elsewhere + " takes it; if it should be yours, ask your platform team for a HostClaim"

@@ -79,6 +79,8 @@ type Plan struct {
 	// Objects has, sorted by key, the objects that would change, that would be served differently,
 	// that would have other findings, or that are put unchanged and have errors.
 	Objects []Effect `json:"objects"`
+	// Keys is for the caller to check, who alone has the data of the Secrets.
+	Keys []Keys `json:"keys,omitempty" doc:"the passwords and keys that policies would read from the Secrets that are put"`
 }
 
 // Effect is the predicted effect on one object and on what it causes.
@@ -139,7 +141,7 @@ func Make(base compile.Inputs, change Change) (Plan, error) {
 		}
 	}
 	changes = slices.DeleteFunc(changes, func(c projector.Change) bool {
-		same := isApplied(c, base.Settings.AmbassadorID)
+		same := IsApplied(c.After, c.Before, base.Settings.AmbassadorID)
 		if same {
 			what[c.Key] = Unchanged
 		}
@@ -155,14 +157,14 @@ func Make(base compile.Inputs, change Change) (Plan, error) {
 	return of(base, changes, what, compile.OverlayChange{Claims: compile.Planned(apis.All, base, changes), Unhold: change.Unhold}, shared)
 }
 
-// isApplied reports whether a change only puts the file that an API server already has. The server adds defaults and a
-// creationTimestamp, so the two are compared as they are read.
-func isApplied(c projector.Change, ambassadorID string) bool {
-	if c.Before == nil || c.After == nil {
+// IsApplied reports whether an object from a file is one that an API server already has. The server adds defaults and a
+// creationTimestamp, so the two are compared as they are read. It returns false if either is nil.
+func IsApplied(fromFile, fromServer *projector.Object, ambassadorID string) bool {
+	if fromFile == nil || fromServer == nil {
 		return false
 	}
 	var recorded, file map[string]any
-	if errors.Join(json.Unmarshal(c.Before.Raw, &recorded), json.Unmarshal(c.After.Raw, &file)) != nil {
+	if errors.Join(json.Unmarshal(fromServer.Raw, &recorded), json.Unmarshal(fromFile.Raw, &file)) != nil {
 		return false
 	}
 	recordedMeta, _ := recorded["metadata"].(map[string]any)
@@ -175,7 +177,7 @@ func isApplied(c projector.Change, ambassadorID string) bool {
 	fileMeta["creationTimestamp"] = recordedMeta["creationTimestamp"]
 	read := func(fields map[string]any) routing.Decoded {
 		raw, _ := json.Marshal(fields) // it came from JSON
-		return apis.All.Decode(&projector.Object{Key: c.Key, Raw: raw}, ambassadorID)
+		return apis.All.Decode(&projector.Object{Key: fromFile.Key, Raw: raw}, ambassadorID)
 	}
 	was := read(recorded)
 	return len(was.Units) > 0 && reflect.DeepEqual(was, read(file))
@@ -229,6 +231,7 @@ func of(
 	for _, c := range changes {
 		edited = append(edited, c.Key)
 	}
+	out.Keys = keysIn(after.Snapshot, what)
 	requests, parts, err := Compare(before.Snapshot, after.Snapshot, func(t projector.ResourceType, name string) []ledger.ObjectKey {
 		return slices.Concat(sources[ref{t, name}], compiler.Sources(t, name))
 	}, edited...)

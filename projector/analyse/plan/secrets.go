@@ -10,6 +10,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/message"
 	"github.com/chancery-dev/chancery/projector/read/kinds"
+	"github.com/chancery-dev/chancery/projector/write/envoy"
+	"github.com/chancery-dev/chancery/projector/write/ir"
 )
 
 // maxAssumptions is the most times that a plan is redone with unknown Secrets assumed to exist. A reader may stop at an
@@ -79,6 +81,35 @@ func unknownSecrets(base, put []*projector.Object) map[string][]ledger.ObjectKey
 		}
 	}
 	return out
+}
+
+// Keys says what a policy reads from a Secret.
+type Keys struct {
+	Secret ledger.ObjectKey `json:"secret" doc:"key of the Secret"`
+	Use    ir.SecretUse     `json:"use" doc:"what the policy needs it for"`
+	Entry  string           `json:"entry,omitempty" doc:"the only entry of its data that is read, if there is one"`
+}
+
+// keysIn returns the passwords and keys that a snapshot needs from the Secrets that a change names.
+func keysIn(s *projector.Snapshot, named map[ledger.ObjectKey]What) (needs []Keys) {
+	// Any copy of a shared policy may be the one that is compiled.
+	secrets := map[ledger.ObjectKey]ledger.ObjectKey{}
+	for k, what := range named {
+		if k.Kind == "Secret" && what != Deleted {
+			secrets[projector.WithoutCluster(k)] = k
+		}
+	}
+	for r := range s.All(projector.SecretNeeds) {
+		if use := ir.UseOf(r.Name); len(secrets) == 0 || !use.ForEnforcer() || use == ir.UseProvider {
+			continue
+		}
+		need, err := envoy.ReadSecretNeed(r)
+		secret, ok := secrets[ledger.ObjectKey{Kind: "Secret", Namespace: need.Namespace, Name: need.Secret}]
+		if err == nil && ok && (need.Shared || need.Cluster == string(secret.Cluster)) {
+			needs = append(needs, Keys{Secret: secret, Use: need.Use, Entry: need.Key})
+		}
+	}
+	return needs
 }
 
 // misses reports whether the finding says that a Secret does not exist.
