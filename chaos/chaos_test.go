@@ -227,6 +227,7 @@ func TestSeedsThatBroke(t *testing.T) {
 		"a new hub left a gap after its predecessor had halted the heir":             91000192,
 		"a stream of new suspects kept older ones from their trial":                  91000141,
 		"a Host that had TLS in one cluster served only that cluster's routes there": 91000595,
+		"a GatewayClass was refused for the copy of an invalid route":                92000437,
 	} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()

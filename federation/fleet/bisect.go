@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/analyse/effect"
 	"github.com/chancery-dev/chancery/projector/message"
 	"github.com/chancery-dev/chancery/projector/read/kinds"
 )
@@ -177,6 +178,12 @@ func (b *Bisect) Run(culprits Culprits) Bisected {
 			found = others
 		}
 	}
+	if idle := b.idleRoutes(found); len(idle) > 0 {
+		// Leaving out the route at fault may have uncovered another, such as its copy. That is no fault of what both are built on.
+		if others, err := among(b.selection, overlaid(idle, changes)); err == nil && len(others) > 0 {
+			found = others
+		}
+	}
 	if err != nil && len(found) == 0 && b.last != nil {
 		// It refuses what it had accepted before: it is another Envoy, or this is another build.
 		found, err = among(b.selection.With(changes, b.sourceOf), b.served())
@@ -231,6 +238,25 @@ func (b *Bisect) editedRoutes(culprits, instead selection.Versions) selection.Ve
 		}
 	}
 	return out
+}
+
+// idleRoutes returns the routes that have no part in the refused snapshot, each with the version nil, so that a search can try
+// without them. The result is nil if all culprits are routes.
+func (b *Bisect) idleRoutes(culprits selection.Versions) selection.Versions {
+	isOther := func(o *projector.Object) bool { return kinds.All.Routes(o) == 0 }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(culprits)), isOther) {
+		return nil
+	}
+	idle := selection.Versions{}
+	for k := range overlaid(b.source, b.selection) {
+		if k != decision.SettingsKey && kinds.All.Routes(b.Served(k)) > 0 {
+			idle[k] = nil
+		}
+	}
+	for _, k := range effect.Activated(projector.EmptySnapshot(), b.refused.Snapshot, func(ledger.ObjectKey) bool { return true }) {
+		delete(idle, k)
+	}
+	return idle
 }
 
 // served returns the last ring's objects, other than the settings and the kinds that all routes are built on. Each has the
