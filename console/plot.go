@@ -55,7 +55,7 @@ type mark struct {
 
 // marks returns the marks for those of some changes that are on the axis.
 func (a timeAxis) marks(changes []httpapi.Event) (marks []mark) {
-	const apart, named = 4, 5 // in per cent of the axis; changes of one mark
+	const apart, named = 7, 5 // in per cent of the axis; changes of one mark
 	changes = slices.SortedFunc(slices.Values(changes), func(a, b httpapi.Event) int { return cmp.Compare(a.Position, b.Position) })
 	for _, e := range slices.CompactFunc(changes, func(a, b httpapi.Event) bool { return a.Position == b.Position }) {
 		if e.Time.Before(a.begin) || routine(e) {
