@@ -20,20 +20,16 @@ import (
 // only one of them heard of, against bare memberlist with the same message, and the share of bytes
 // that come from peers when all hear of a target at once.
 func BenchmarkGossip(b *testing.B) {
-	// With the default, 400 members that join in one process starve each other, and take each other for dead.
+	// With the default, members that join in one process starve each other, and take each other for dead.
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
-	for _, n := range []int{10, 50, 200, 500} {
+	for _, n := range []int{10, 50, 200} { // two cores do not keep 350 members of one process alive
 		b.Run(fmt.Sprint("edges=", n), func(b *testing.B) {
 			w := newWorld(b)
 			w.refresh = 0
 			for i := 2; i <= n; i++ { // as the chart's Service lists them
 				w.seeds = append(w.seeds, w.address(i))
 			}
-			edges := w.pool(n)
-			var bare []*bare
-			if n <= perNetwork { // two cores cannot keep twice as many members alive
-				bare = w.barePool(n)
-			}
+			edges, bare := w.pool(n), w.barePool(n)
 			var ours, theirs time.Duration
 			var fetched, fromHub atomic.Int64
 			quiet := func() {
@@ -60,10 +56,8 @@ func BenchmarkGossip(b *testing.B) {
 				ours += time.Since(begin)
 				quiet()
 
-				if bare != nil {
-					theirs += w.spread(bare)
-					quiet()
-				}
+				theirs += w.spread(bare)
+				quiet()
 
 				target = w.target("east")
 				w.sent.Store(0)
@@ -81,9 +75,7 @@ func BenchmarkGossip(b *testing.B) {
 			}
 			b.ReportMetric(sent/float64(2*b.N*n), "sent-bytes/edge")
 			b.ReportMetric(float64(ours)/float64(b.N), "ns/op")
-			if bare != nil {
-				b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
-			}
+			b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
 			b.ReportMetric(100-100*float64(fromHub.Load())/float64(fetched.Load()), "%-from-peers")
 		})
 	}

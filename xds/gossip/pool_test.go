@@ -50,7 +50,6 @@ type world struct {
 	testing.TB
 	authority *pki.Authority
 	network   *loopback.Network
-	overflow  *loopback.Network // for members beyond perNetwork
 	author    decision.Author
 	refresh   time.Duration
 	skew      time.Duration // of the hub's clock
@@ -70,19 +69,8 @@ func newWorld(tb testing.TB) *world {
 	return w
 }
 
-// perNetwork is how many members have an address in one loopback network.
-const perNetwork = 250
-
 // address returns that of the nth member, from 1.
-func (w *world) address(n int) string {
-	if n <= perNetwork {
-		return w.network.IP(n) + ":7946"
-	}
-	if w.overflow == nil {
-		w.overflow = testbed.Loopback(w.TB)
-	}
-	return w.overflow.IP(n-perNetwork) + ":7946"
-}
+func (w *world) address(n int) string { return w.network.IP(n) + ":7946" }
 
 func (w *world) must(err error) {
 	w.Helper()
