@@ -141,7 +141,7 @@ func wayOf(e explain.Explanation, all bool) []stage {
 	}
 	for _, route := range e.Routes {
 		if route.OfAnotherTeam() {
-			routes = append(routes, candidate{Title: "another team's route", Why: route.Why})
+			routes = append(routes, candidate{Title: "a route outside your namespaces", Why: route.Why})
 			continue
 		}
 		routes = append(routes, candidate{
@@ -166,7 +166,7 @@ func wayOf(e explain.Explanation, all bool) []stage {
 			answer = fmt.Sprintf("%d, %s", e.Status, answer)
 		}
 		if slices.ContainsFunc(e.Routes, explain.Route.OfAnotherTeam) {
-			answer = "decided by another team's route"
+			answer = "decided by a route outside your namespaces"
 		}
 		add("Answer", candidate{Title: answer, Why: cmp.Or(e.Location, e.Body)})
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/chancery-dev/chancery/app/cli/show"
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/message"
 )
 
@@ -263,7 +265,13 @@ func checkCause(cmd *cobra.Command, g globals, client *httpapi.Client, plan http
 		if d.Cause == nil {
 			return !d.Cleared
 		}
-		return slices.ContainsFunc(plan.Objects, func(o command.PlannedObject) bool { return slices.Contains(d.Cause.Undo.Objects, o.Object.String()) })
+		// The plan names the copy that was changed, and the undo the copy in the caller's own cluster.
+		return slices.ContainsFunc(plan.Objects, func(o command.PlannedObject) bool {
+			return slices.ContainsFunc(d.Cause.Undo.Objects, func(undone string) bool {
+				k, err := ledger.ParseObjectKey(undone)
+				return err == nil && projector.WithoutCluster(k) == projector.WithoutCluster(o.Object)
+			})
+		})
 	}
 	if len(failing.Items) == 0 || len(plan.Objects) == 0 || slices.ContainsFunc(failing.Items, mayHelp) {
 		return nil

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"maps"
@@ -71,7 +72,7 @@ func (s *server) blameRequest(ctx context.Context, c httpapi.RequestBlameCommand
 			out.Cleared = h.Count(v.SeesStep)
 		}
 		if err == nil && (out.Cause == nil || last.Failing > 0) {
-			out.Withheld, err = withheldOf(ctx, h)
+			out.Withheld, err = withheldOf(ctx, in, h)
 		}
 		return err
 	})
@@ -93,7 +94,7 @@ func (s *server) blameRequest(ctx context.Context, c httpapi.RequestBlameCommand
 }
 
 // withheldOf returns the caller's changes that would alter what a request gets and are not served, or nil.
-func withheldOf(ctx context.Context, h *history.RequestHistory) (*httpapi.Withheld, error) {
+func withheldOf(ctx context.Context, in hub.Inside, h *history.RequestHistory) (*httpapi.Withheld, error) {
 	w, err := h.Withheld(ctx, access.SightOf(ctx).Sees)
 	if err != nil || len(w.Holds) == 0 {
 		return nil, err
@@ -101,6 +102,9 @@ func withheldOf(ctx context.Context, h *history.RequestHistory) (*httpapi.Withhe
 	out := &httpapi.Withheld{Would: access.SightOf(ctx).ResultOf(w.Would)}
 	for k, hold := range w.Holds {
 		out.Objects = append(out.Objects, k.String())
+		if held, ok := in.HeldVersions.Held(k); ok {
+			hold = cmp.Or(hold, held.By) // after a gate's hold, the edges serve a revision that is older than the hold
+		}
 		if hold != "" && !slices.Contains(out.Holds, hold) {
 			out.Holds = append(out.Holds, hold)
 		}

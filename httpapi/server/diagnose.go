@@ -88,7 +88,8 @@ func (s *server) suspect(ctx context.Context, f *fleetRoutes, r httpapi.Route) *
 
 	var found suspicion
 	if blame, ok := s.blameRoute(ctx, f, r); ok {
-		found.Cause, found.Cleared = blame.Cause, blame.Cause == nil
+		// A change that only the canary has, or that a gate has just held, may be what the edges still report.
+		found.Cause, found.Cleared = blame.Cause, blame.Cause == nil && blame.Canary == nil && blame.Withheld == nil
 	}
 	found.at = s.Now()
 	s.suspicions.mu.Lock()

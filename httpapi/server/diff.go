@@ -58,7 +58,12 @@ func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*b
 	if err != nil {
 		return nil, s.ledgerProblem(ctx, err)
 	}
-	d.Objects = append(d.Objects, changes...)
+	for _, c := range changes {
+		if inOtherCluster(ctx, c.Object) {
+			c.GitRevision = "" // it is from the manifest
+		}
+		d.Objects = append(d.Objects, c)
+	}
 	if err := s.holdsBetween(ctx, &d, a.Position, b.Position); err != nil {
 		return nil, s.ledgerProblem(ctx, err)
 	}

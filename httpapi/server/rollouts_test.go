@@ -153,6 +153,7 @@ func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 
 	r.run("hold show h1", 0, `spec.service +bad: "10.0.1.2"`)
 	r.run("history --type hold", 0, `h1.* in force\n`)
+	r.run("blame http://shop.test/", 0, `kept back by the hold h1`)
 	r.noMarks()
 
 	// History says how far each version came.

@@ -26,7 +26,7 @@ func showsServed(r *http.Request) bool {
 }
 
 var servedPaths = []string{
-	"/v1/status", "/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan",
+	"/v1/status", "/v1/routes", "/v1/explain", "/v1/diff", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan",
 	httpapi.PlanPath, httpapi.RequestHistoryPath, httpapi.RequestBlamePath,
 }
 

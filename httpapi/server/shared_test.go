@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -244,6 +245,37 @@ func TestACopyThatGetsOnlySomeRequestsIsRolledBackToo(t *testing.T) {
 		var plan httpapi.RollbackPreview
 		if err := json.Unmarshal([]byte(answer), &plan); err != nil || len(plan.Objects) != 1 || plan.Objects[0].Object.Cluster != "east" {
 			t.Errorf("%s: the plan is %s, %v", body, answer, err)
+		}
+	}
+}
+
+func TestABareRollbackUndoesTheCauseInAnotherCluster(t *testing.T) {
+	in, _ := startFleet(t)
+	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "10.0.0.66"`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.LastGood == s.Newest })
+	credentials, err := in.authority.IssuePerson(pki.Holder, "dana", "west/default", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cli := &ringed{install: in, operator: filepath.Join(t.TempDir(), "client.yaml")}
+	if err := pki.WriteClientConfig(cli.operator, pki.ClientConfig{Server: in.url, Credentials: credentials}); err != nil {
+		t.Fatal(err)
+	}
+	in.fail("web")
+	cli.run("rollback --dry-run", 0, `east:.*default/web`)
+}
+
+func TestADiffShowsWhatAnotherClustersCopyChanged(t *testing.T) {
+	in, _ := startFleet(t)
+	before := in.waitStatus(func(s httpapi.Status) bool { return s.InSync }).Newest
+	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "10.0.0.66"`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	after := in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.Newest > before }).Newest
+	for who, sees := range map[pki.Namespaces]bool{"west/default": true, "west/" + zebra: false, "north/default": false} {
+		code, answer := in.ask(in.holderOf(who), fmt.Sprintf("GET /v1/diff?from=%d&to=%d", before, after))
+		if code != http.StatusOK || strings.Contains(answer, "10.0.0.66") != sees {
+			t.Errorf("%s: %d %s", who, code, answer)
 		}
 	}
 }

@@ -140,7 +140,7 @@ func (p steps) lost(choices []explain.Choice) {
 func (p steps) routes(e explain.Explanation) {
 	for _, r := range e.Routes {
 		if r.OfAnotherTeam() {
-			r.Match = "another team's route"
+			r.Match = "a route outside your namespaces"
 		}
 		match := fmt.Sprintf("%d. %s", r.Index, r.Match)
 		if r.Share > 0 {

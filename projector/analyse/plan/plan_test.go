@@ -364,3 +364,18 @@ func TestANewGatewayGetsItsPorts(t *testing.T) {
 		t.Errorf("the plan is %q", lines(p))
 	}
 }
+
+func TestAPolicyIsAppliedWithItsDefaults(t *testing.T) {
+	policy := func(metadata, mode string) *projector.Object {
+		return &projector.Object{
+			Key: ledger.ObjectKey{Cluster: "east", Group: "chancery.dev", Kind: "RoutePolicy", Namespace: "default", Name: "web"},
+			Raw: fmt.Appendf(nil, `{"metadata": {%s}, "spec": {%s "targetRefs": [{"kind": "HTTPRoute", "name": "web"}]}}`, metadata, mode),
+		}
+	}
+	for mode, want := range map[string]bool{"Enforce": true, "Audit": false} {
+		recorded := policy(`"creationTimestamp": "2026-01-01T00:00:00Z"`, `"mode": "`+mode+`",`)
+		if got := plan.IsApplied(policy("", ""), recorded, ""); got != want {
+			t.Errorf("a file without a mode, and %s in the cluster: IsApplied = %t", mode, got)
+		}
+	}
+}

@@ -137,7 +137,7 @@ func Of(o *projector.Object) *Policy {
 		p.Protects = !legible || spec.ClientIPDetection != nil || spec.ProxyProtocol != nil || spec.TLS != nil
 		p.Terms = ir.ShortDigest(legible, p.Targets, spec.ClientIPDetection, spec.ProxyProtocol, spec.TLS)
 	case policies.RouteKind:
-		var spec policies.RoutePolicySpec
+		spec := policies.RoutePolicySpec{Mode: "Enforce"} // as the CRD defaults it, so that a file reads the same
 		legible := p.parse(top.Spec, &spec)
 		p.readTargets(spec.TargetRefs)
 		p.Protects = spec.Mode != auditMode && (!legible || spec.Protections != policies.Protections{})
