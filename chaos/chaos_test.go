@@ -125,7 +125,7 @@ func TestPlantedBugs(t *testing.T) {
 	}{
 		{chaos.BugTrim, chaos.I1, 3000, 1},
 		{chaos.BugEarly, chaos.I1, 3000, 16},
-		{chaos.BugSameID, chaos.I1, 3000, 4},
+		{chaos.BugSameID, chaos.I1, 3000, 10},
 		{chaos.BugClock, chaos.I2, 3000, 2},
 		{chaos.BugEdge, chaos.I3, 3000, 1},
 		{chaos.BugBlind, chaos.I4, 3000, 1},
