@@ -117,10 +117,31 @@ func (w *Writer) doGateway(ctx context.Context, k ledger.ObjectKey) error {
 	if gone(err) {
 		return nil // the watch brings the version that is in the way
 	}
-	if err == nil && resourceVersion != d.object.resourceVersion {
-		w.update(d, func(o *gatewayObject) { o.replaced = true })
+	if err == nil {
+		w.notePatch(d, resourceVersion)
 	}
 	return err
+}
+
+// notePatch notes that a draft was written as the given version of its object. The hub may release the object before the
+// watch brings that version, and the status must then be known to be this process's.
+func (w *Writer) notePatch(d *draft, resourceVersion string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	o := w.objects[d.key]
+	if o == nil || o.uid != d.object.uid {
+		return
+	}
+	o.written = d.written()
+	switch o.resourceVersion {
+	case resourceVersion: // the watch was quicker
+		o.current = d.verdict != nil
+	case d.object.resourceVersion:
+		o.replaced = true
+		if d.verdict != nil {
+			o.currentAt = resourceVersion
+		}
+	}
 }
 
 // noteUnserved keeps the unserved listeners of a Gateway or a ListenerSet. If they have changed, it has its routes looked at.

@@ -36,6 +36,21 @@ type gateways struct {
 	stop     func()
 	shared   []string // the addresses of all Gateways, if they have no Services
 	health   healthChecks
+	watch    sync.Mutex // while it is held, the writer observes nothing
+	observed sync.Map   // has the resource versions that the writer has observed
+}
+
+// lagging is a writer whose watch can be held up.
+type lagging struct {
+	*status.Writer
+	g *gateways
+}
+
+func (l lagging) Observe(o *collector.Object, u *unstructured.Unstructured) {
+	l.g.watch.Lock()
+	defer l.g.watch.Unlock()
+	l.Writer.Observe(o, u)
+	l.g.observed.Store(u.GetResourceVersion(), true)
 }
 
 // start starts a writer with only the permissions that it asks for, and the source that it observes.
@@ -50,7 +65,7 @@ func (g *gateways) start() {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	source, err := kube.NewSource(kube.Options{Client: client, Normaliser: collectortest.Normaliser(), Observer: g.writer})
+	source, err := kube.NewSource(kube.Options{Client: client, Normaliser: collectortest.Normaliser(), Observer: lagging{g.writer, g}})
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -286,9 +301,17 @@ func (g *gateways) listenerSets() {
 	g.shows(s, "!Accepted@1=ListenersNotValid !Programmed@1=ListenersNotValid",
 		"[http !Accepted@1=HostnameConflict !Programmed@1=HostnameConflict ResolvedRefs@1 Conflicted@1=HostnameConflict [HTTPRoute]]")
 	s.Outcomes = []projector.Outcome{{}, listener("http", 0)}
-	g.report(s)
-	g.shows(s, "Accepted@1 Programmed@1 [http Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
-	g.report(gone(s))
+	g.until("the writer to observe the set", func() (string, bool) {
+		_, ok := g.observed.Load(g.get("ListenerSet", "set").GetResourceVersion())
+		return "not observed", ok
+	})
+	func() { // The set is released before the writer has seen its own status.
+		g.watch.Lock()
+		defer g.watch.Unlock()
+		g.report(s)
+		g.shows(s, "Accepted@1 Programmed@1 [http Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
+		g.report(gone(s))
+	}()
 	g.shows(s, "?Accepted@1=Pending ?Programmed@1=Pending")
 }
 

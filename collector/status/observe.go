@@ -77,6 +77,8 @@ type gatewayObject struct {
 	pace     *rate.Limiter
 	written  []projector.Parent // those for which this process has last written conditions
 	unserved []string           // see verdict.unserved
+
+	currentAt string // the newer resource version of a replaced object, if that one is current
 }
 
 // listenerSpec is what the status of a listener needs of its spec.
@@ -105,7 +107,7 @@ func (w *Writer) Observe(o *collector.Object, u *unstructured.Unstructured) {
 			next.since = was.since
 		}
 		next.released, next.pace, next.unserved, next.written = was.released, was.pace, was.unserved, was.written
-		next.current = was.current && bytes.Equal(was.status, next.status)
+		next.current = was.currentAt == next.resourceVersion || was.current && bytes.Equal(was.status, next.status)
 	}
 	w.objects[o.Key] = next
 	w.change(o.Key)
